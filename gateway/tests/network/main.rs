@@ -163,7 +163,9 @@ async fn bodies_come_back_whole_and_vendors_tables_are_shown() {
         assert_eq!(part, body.slice(bytes as usize / 2..end));
     }
     let connected = cluster.connect(&cluster.addresses());
-    let vendor = VendorId(1);
+    // Who gets copies depends on how fast paths were. The vendor with most has enough for two pages.
+    let vendors = cluster.agents.vendors().into_iter();
+    let vendor = vendors.max_by_key(|it| cluster.agents.copies(*it).len()).unwrap();
     let unknown = connected.agents.copies(vendor, None, 10).await;
     assert!(unknown.is_err(), "no sign of life has told its address yet");
     let view = gateway.store.view();
@@ -173,7 +175,7 @@ async fn bodies_come_back_whole_and_vendors_tables_are_shown() {
     let began = Instant::now();
     loop {
         let page = connected.agents.copies(vendor, None, 1).await.unwrap();
-        assert_eq!(page.copies.len(), 1);
+        assert_eq!((page.copies.len(), page.next.is_some()), (1, true));
         let rest = connected.agents.copies(vendor, page.next, 1000).await.unwrap();
         let (shown, kept) = (1 + rest.copies.len(), cluster.agents.copies(vendor).len());
         if shown == kept {
@@ -186,7 +188,7 @@ async fn bodies_come_back_whole_and_vendors_tables_are_shown() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let paths = connected.agents.device_paths(vendor).await;
-    assert_eq!(paths[0].1, "/dev/vendor-1");
+    assert_eq!(paths[0].1, format!("/dev/{vendor}"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
