@@ -17,6 +17,14 @@ use crate::ids::{
     BucketId, ClusterId, CopyId, Digest, Epoch, KekId, LeaseId, ManifestId, ReservationId, SessionId, UserId,
     VendorId, VersionId, VersionName,
 };
+use crate::namespace::FEATURES_LEVEL;
+use crate::namespace::encryption::EncryptionReply;
+use crate::namespace::grants::GrantsReply;
+use crate::namespace::identity::IdentityReply;
+use crate::namespace::lifecycle::LifecycleReply;
+use crate::namespace::lifecycle::LifecycleStep;
+use crate::namespace::outbox::OutboxReply;
+use crate::namespace::reports::ReportsReply;
 use crate::namespace::rows::{Checksum, Etag};
 use crate::rejection::Rejection;
 use crate::wire::agent::{DamagedCopy, DeviceReport, RegisterRequest};
@@ -327,6 +335,8 @@ pub enum Command {
     },
     /// One bounded step of forgetting what happened to copies long ago. Answers `Reply::Progress`.
     ForgetPast,
+    /// One bounded step of what lifecycle rules ask for.
+    Lifecycle(LifecycleStep),
 }
 
 /// See [`Command::AddCopy`].
@@ -376,6 +386,7 @@ impl Command {
             | Self::ForgetCheckouts
             | Self::ForgetPast
             | Self::PlaceReserved { .. } => 5,
+            Self::Lifecycle(_) => FEATURES_LEVEL,
             _ => 1,
         }
     }
@@ -465,6 +476,18 @@ pub enum Reply {
     },
     /// `Reserve`.
     Reservation(ReservationId),
+    /// `SessionCommand::Identity`.
+    Identity(Box<IdentityReply>),
+    /// `SessionCommand::Grants`.
+    Grants(Box<GrantsReply>),
+    /// `SessionCommand::Encryption`.
+    Encryption(Box<EncryptionReply>),
+    /// `SessionCommand::Lifecycle`.
+    Lifecycle(Box<LifecycleReply>),
+    /// `SessionCommand::Outbox`.
+    Outbox(Box<OutboxReply>),
+    /// `SessionCommand::Reports`.
+    Reports(Box<ReportsReply>),
 }
 
 versioned!(Command, Reply);

@@ -3,6 +3,7 @@
 use crate::command::{Command, Reply, SessionCommand};
 use crate::fat::rows::{ClassRow, MemberRow};
 use crate::limits::ROWS_PER_COMMAND;
+use crate::namespace::lock::Removal;
 use crate::step::{At, Step, Stop};
 use crate::store::{Change, Read, StoreError};
 use crate::{fat, namespace, session};
@@ -163,6 +164,7 @@ fn transition<R: Read>(step: &mut Step<'_, R>, command: &Command) -> Result<Repl
             more,
         } => fat::reservation::place(step, *reservation, less, more),
         Command::SettleAccounts { now } => fat::account::settle(step, *now),
+        Command::Lifecycle(due) => namespace::lifecycle::take_step(step, due),
     }
 }
 
@@ -171,6 +173,10 @@ fn in_session<R: Read>(
     session: crate::ids::SessionId,
     command: &SessionCommand,
 ) -> Result<Reply, Stop> {
+    // Commands of earlier levels are refused in their own words, which are replicated.
+    if command.level() >= namespace::FEATURES_LEVEL {
+        crate::rejection::check_level(step.level, command.level())?;
+    }
     match command {
         SessionCommand::Allocate {
             class,
@@ -203,7 +209,9 @@ fn in_session<R: Read>(
             namespace::bucket::create(step, *actor, &new)
         }
         SessionCommand::DeleteBucket { actor, bucket } => namespace::bucket::delete(step, *actor, *bucket),
-        SessionCommand::DeleteObject(delete) => namespace::delete::object(step, delete),
+        SessionCommand::DeleteObject(delete) => {
+            namespace::delete::object(step, delete, Removal::at(delete.now))
+        }
         SessionCommand::CheckOut(checkout) => namespace::checkout::release(step, checkout),
         SessionCommand::CreateUpload {
             actor,
@@ -325,5 +333,13 @@ fn in_session<R: Read>(
             fat::reservation::draw::lease(step, session, from, class, rows, *duration_ms)
         }
         SessionCommand::NoteTransfers(transfers) => fat::account::note_transfers(step, transfers),
+        SessionCommand::Lock(command) => namespace::lock::decide(step, command),
+        SessionCommand::Edit(command) => namespace::edit::decide(step, session, command),
+        SessionCommand::Identity(command) => namespace::identity::decide(step, session, command),
+        SessionCommand::Grants(command) => namespace::grants::decide(step, session, command),
+        SessionCommand::Encryption(command) => namespace::encryption::decide(step, session, command),
+        SessionCommand::Lifecycle(command) => namespace::lifecycle::decide(step, session, command),
+        SessionCommand::Outbox(command) => namespace::outbox::decide(step, session, command),
+        SessionCommand::Reports(command) => namespace::reports::decide(step, session, command),
     }
 }

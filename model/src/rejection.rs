@@ -2,6 +2,14 @@
 //! another try.
 
 use crate::ids::{BlobId, BucketId, LeaseId, ReservationId, UserId, VendorId};
+use crate::namespace::edit::EditProblem;
+use crate::namespace::encryption::EncryptionProblem;
+use crate::namespace::grants::GrantsProblem;
+use crate::namespace::identity::IdentityProblem;
+use crate::namespace::lifecycle::LifecycleProblem;
+use crate::namespace::lock::LockProblem;
+use crate::namespace::outbox::OutboxProblem;
+use crate::namespace::reports::ReportsProblem;
 use serde::{Deserialize, Serialize};
 
 /// A replicated refusal.
@@ -156,6 +164,30 @@ pub enum Rejection {
         /// Why not.
         problem: ReservationProblem,
     },
+    /// Of object lock. From format level 6 on, as all that follow.
+    #[error(transparent)]
+    Lock(LockProblem),
+    /// Of renaming and appending.
+    #[error(transparent)]
+    Edit(EditProblem),
+    /// Of accounts and their users, groups, roles and policies.
+    #[error(transparent)]
+    Identity(IdentityProblem),
+    /// Of owners and access control lists.
+    #[error(transparent)]
+    Grants(GrantsProblem),
+    /// Of keys, and how objects are encrypted.
+    #[error(transparent)]
+    Encryption(EncryptionProblem),
+    /// Of lifecycle rules.
+    #[error(transparent)]
+    Lifecycle(LifecycleProblem),
+    /// Of notifications and replication.
+    #[error(transparent)]
+    Outbox(OutboxProblem),
+    /// Of access logs and inventories.
+    #[error(transparent)]
+    Reports(ReportsProblem),
 }
 
 /// Why a reservation cannot be used, and what to do then.

@@ -14,14 +14,28 @@ mod checkouts;
 mod choice;
 #[path = "golden/commands.rs"]
 mod commands;
+#[path = "golden/encryption.rs"]
+mod encryption;
+#[path = "golden/grants.rs"]
+mod grants;
+#[path = "golden/identity.rs"]
+mod identity;
 #[path = "golden/layouts.rs"]
 mod layouts;
+#[path = "golden/lifecycle.rs"]
+mod lifecycle;
+#[path = "golden/lock.rs"]
+mod lock;
 #[path = "golden/messages.rs"]
 mod messages;
 #[path = "golden/namespace.rs"]
 mod namespace;
+#[path = "golden/outbox.rs"]
+mod outbox;
 #[path = "golden/past.rs"]
 mod past;
+#[path = "golden/reports.rs"]
+mod reports;
 mod support;
 
 use std::fmt::Debug;

@@ -4,7 +4,10 @@
 pub mod admin;
 pub mod audit;
 pub mod context;
+pub mod iam;
 pub mod limits;
 pub mod metrics;
+pub mod outbox;
+pub mod reports;
 mod reservations;
 pub mod s3;

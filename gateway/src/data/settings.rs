@@ -16,6 +16,7 @@ use std::time::Duration;
 use tracing::error;
 use ullage_model::command::{Actor, BucketRef};
 use ullage_model::ids::{BucketId, UserId};
+use ullage_model::namespace::features::BucketFeatures;
 use ullage_model::namespace::rows::{BucketDocumentKind, BucketRow, UserPolicy, UserRow};
 use ullage_model::rejection::Rejection;
 use ullage_model::wire::metad::{Answer, BucketSettings, Query};
@@ -86,6 +87,9 @@ pub struct Bucket {
     pub row: BucketRow,
     /// Its CORS rules.
     pub cors: Option<Document>,
+    /// Its settings that have rows of their own.
+    pub features: BucketFeatures,
+    documents: Vec<(BucketDocumentKind, Document)>,
     policy: Option<Readable>,
     policy_is_public: bool,
 }
@@ -117,26 +121,35 @@ impl Readable {
 }
 
 impl Bucket {
-    fn new(settings: BucketSettings) -> Self {
+    fn new(settings: BucketSettings, features: BucketFeatures) -> Self {
         let BucketSettings { row, documents } = settings;
-        let (mut cors, mut policy) = (None, None);
+        let (mut cors, mut policy, mut others) = (None, None, Vec::new());
         for (kind, text) in documents {
             match kind {
                 BucketDocumentKind::Cors => cors = Some(Document::new(text)),
                 BucketDocumentKind::Policy => {
                     policy = Some(Readable::new(&text, PolicyKind::Bucket(&row.name), &row.name));
                 }
-                // Requests are not judged by it, so it does not come along.
-                BucketDocumentKind::Tagging => {}
+                _ => others.push((kind, Document::new(text))),
             }
         }
         let policy_is_public = policy.as_ref().is_some_and(|policy| policy.policy().is_public());
         Self {
             row,
             cors,
+            features,
+            documents: others,
             policy,
             policy_is_public,
         }
+    }
+
+    /// Another document by which requests are judged than its policy and its CORS rules.
+    #[must_use]
+    pub fn document(&self, kind: BucketDocumentKind) -> Option<&Document> {
+        self.documents
+            .iter()
+            .find_map(|(of, document)| (*of == kind).then_some(document))
     }
 
     /// Whether its policy would let in the public, and its settings do not let it: then the policy grants anonymous
@@ -394,15 +407,17 @@ impl SettingsCache {
     async fn look_up_bucket(&self, name: &str) -> Result<Arc<Bucket>, Error> {
         let asked = self.buckets.asked(self.context.clock.monotonic());
         let query = Query::Bucket(name.to_owned());
-        let Answer::Bucket(found) = self.keeper.session().query(query).await?.answer else {
-            return Err(Error::UnexpectedAnswer("a bucket"));
-        };
-        let Some(settings) = found else {
-            self.buckets.remove(name);
-            return Err(Rejection::NoSuchBucket.into());
+        let (settings, features) = match self.keeper.session().query(query).await?.answer {
+            Answer::Bucket(Some(settings)) => (settings, BucketFeatures::default()),
+            Answer::BucketWithFeatures(settings, features) => (settings, *features),
+            Answer::Bucket(None) => {
+                self.buckets.remove(name);
+                return Err(Rejection::NoSuchBucket.into());
+            }
+            _ => return Err(Error::UnexpectedAnswer("a bucket")),
         };
         let document_bytes = settings.documents.iter().map(|(_, text)| text.len()).sum();
-        let bucket = Bucket::new(settings);
+        let bucket = Bucket::new(settings, features);
         Ok(self.buckets.put(name, asked, bucket, document_bytes))
     }
 }

@@ -77,6 +77,19 @@ pub fn parse_when(text: &str, now: UnixMs) -> Result<When, String> {
     Ok(When::moment(UnixMs(at)))
 }
 
+impl UnixMs {
+    /// Reads a time of ISO 8601 as S3's documents and headers have it, `2026-12-20T14:00:00Z`, with any fraction and zone.
+    #[must_use]
+    pub fn parse_iso8601(text: &str) -> Option<Self> {
+        let (day, time) = text.trim().split_once('T')?;
+        let is_date = day.starts_with(|first: char| first.is_ascii_digit()) && !time.is_empty();
+        parse_when(text, Self(0))
+            .ok()
+            .filter(|_| is_date)
+            .map(|when| when.first)
+    }
+}
+
 /// A day, a month (`2026-12`) or a year.
 fn named_day(text: &str, now: UnixMs) -> Option<When> {
     let today = now.0 / DAY_MS;

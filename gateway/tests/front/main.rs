@@ -5,6 +5,7 @@
 
 mod access;
 mod access_settings;
+mod accounts;
 mod admin;
 #[allow(dead_code)]
 #[path = "../data_path/agents.rs"]
@@ -15,15 +16,23 @@ mod checksums;
 mod client;
 mod conditions;
 mod copies;
+mod edits;
+mod encryption;
 mod ending;
 mod forms;
 mod half_credentials;
 mod hostile;
+mod iam;
+mod inventory;
 mod late;
+mod lifecycle;
+mod logging;
 #[allow(dead_code)]
 #[path = "../data_path/metad.rs"]
 mod metad;
 mod mutations;
+mod notifications;
+mod object_lock;
 mod object_tags;
 mod objects;
 mod parts;
@@ -34,13 +43,16 @@ mod public_access;
 #[path = "../data_path/random.rs"]
 mod random;
 mod releases;
+mod replication;
 mod reservations;
+mod select;
 mod tagging;
 mod unknown_length;
 mod unset;
 mod upgraded;
 mod uploads;
 mod versioning;
+mod website;
 
 use agents::{Agents, Reached};
 use client::Client;

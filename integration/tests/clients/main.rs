@@ -4,15 +4,24 @@
 //! The tests share one store as long as they overlap, and have a bucket each. A client that is missing skips its test
 //! loudly; where `CI=true` it fails.
 
+mod accounts;
 mod aws_v2;
+mod encryption;
+mod events;
+mod iam;
+mod lifecycle;
+mod object_lock;
 mod object_store;
 mod rclone;
+mod reports;
 mod restic;
 mod s3cmd;
 mod s3fs;
 mod s5cmd;
 mod sdks;
+mod select;
 mod tls;
+mod website;
 
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};

@@ -5,7 +5,7 @@ use ullage_integration::clients::Client;
 use crate::{Work, script, store};
 
 /// Runs an interpreter with a script beside this file, or a program that needs none.
-async fn run_program(test: &str, program: &str, scripts: &[&str]) -> anyhow::Result<()> {
+pub async fn run_program(test: &str, program: &str, scripts: &[&str]) -> anyhow::Result<()> {
     let store = store().await?;
     let Some(program) = Client::of(test, program, &store)? else {
         return Ok(());

@@ -8,6 +8,15 @@ use crate::fat::rows::{CheckoutId, ChunkNote, ChunkRow};
 use crate::ids::{
     BlobId, BucketId, LeaseId, ManifestId, ReservationId, UploadId, UserId, VendorId, VersionId, VersionName,
 };
+use crate::namespace::FEATURES_LEVEL;
+use crate::namespace::edit::EditCommand;
+use crate::namespace::encryption::EncryptionCommand;
+use crate::namespace::grants::GrantsCommand;
+use crate::namespace::identity::IdentityCommand;
+use crate::namespace::lifecycle::LifecycleCommand;
+use crate::namespace::lock::LockCommand;
+use crate::namespace::outbox::OutboxCommand;
+use crate::namespace::reports::ReportsCommand;
 use crate::namespace::rows::{
     BucketAccess, BucketDocumentKind, CannedAcl, Checksum, ChecksumAlgorithm, ChecksumKind, Etag, Metadata,
     Quota, UserPolicy, Versioning, WrappedKey,
@@ -265,6 +274,22 @@ pub enum SessionCommand {
         /// As of `CreateUpload`.
         now: WallTime,
     },
+    /// Of object lock. From format level 6 on, as all that follow.
+    Lock(LockCommand),
+    /// Renames objects, or appends to one.
+    Edit(Box<EditCommand>),
+    /// Of accounts and their users, groups, roles and policies.
+    Identity(Box<IdentityCommand>),
+    /// Of owners and access control lists.
+    Grants(Box<GrantsCommand>),
+    /// Of keys, and how objects are encrypted.
+    Encryption(Box<EncryptionCommand>),
+    /// Of lifecycle rules.
+    Lifecycle(Box<LifecycleCommand>),
+    /// Of notifications and replication.
+    Outbox(Box<OutboxCommand>),
+    /// Of access logs and inventories.
+    Reports(Box<ReportsCommand>),
 }
 
 impl SessionCommand {
@@ -273,6 +298,23 @@ impl SessionCommand {
     pub fn level(&self) -> u32 {
         let of = |checksum: &Option<Checksum>| checksum.as_ref().map_or(1, |it| it.algorithm.level());
         match self {
+            Self::FinalizeObject(FinalizeObject { metadata, .. })
+            | Self::CopyObject(CopyObject { metadata, .. })
+            | Self::CreateUpload { metadata, .. }
+            | Self::CreateReservedUpload { metadata, .. }
+                if metadata.extras.is_some() =>
+            {
+                FEATURES_LEVEL
+            }
+            Self::Lock(_)
+            | Self::Edit(_)
+            | Self::Identity(_)
+            | Self::Grants(_)
+            | Self::Encryption(_)
+            | Self::Lifecycle(_)
+            | Self::Outbox(_)
+            | Self::Reports(_) => FEATURES_LEVEL,
+            Self::SetBucketDocument { kind, .. } => kind.level(),
             Self::FinalizeObject(finalize) => of(&finalize.checksum)
                 .max(finalize.conditions.level())
                 .max(finalize.body.level()),

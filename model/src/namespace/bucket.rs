@@ -6,7 +6,7 @@ use crate::fat::cluster;
 use crate::ids::{BucketId, UserId};
 use crate::limits::{BUCKET_NAME_BYTES_MAX, BUCKETS_PER_USER, NAME_BYTES_MAX};
 use crate::namespace::rows::{BucketAccess, BucketRow, BucketUsageRow, Quota, Share, Versioning};
-use crate::namespace::{authority, document, keys};
+use crate::namespace::{authority, document, features, keys, lock};
 use crate::rejection::Rejection;
 use crate::step::{ReadRows, Step, Stop};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
@@ -91,9 +91,9 @@ pub fn set_versioning<R: Read>(
         return Err(Rejection::Invalid("versioning can be suspended, not taken away".to_owned()).into());
     }
     if row.versioning != versioning {
+        lock::check_suspension(step, row.bucket)?;
         row.versioning = versioning;
-        row.settings_version = cluster::next_settings_version(step, row.settings_version)?;
-        step.put(Column::Buckets, keys::bucket(row.bucket), &row);
+        settings_changed(step, row)?;
     }
     Ok(Reply::Done)
 }
@@ -107,10 +107,16 @@ pub fn set_quota<R: Read>(step: &mut Step<'_, R>, bucket: BucketId, quota: Quota
     let mut row = row.ok_or(Rejection::NoSuchBucket)?;
     if row.quota != quota {
         row.quota = quota;
-        row.settings_version = cluster::next_settings_version(step, row.settings_version)?;
-        step.put(Column::Buckets, keys::bucket(bucket), &row);
+        settings_changed(step, row)?;
     }
     Ok(Reply::Done)
+}
+
+/// Writes a bucket's row with the next settings version: what gateways decided before does not hold any more.
+pub(crate) fn settings_changed<R: Read>(step: &mut Step<'_, R>, mut row: BucketRow) -> Result<(), Stop> {
+    row.settings_version = cluster::next_settings_version(step, row.settings_version)?;
+    step.put(Column::Buckets, keys::bucket(row.bucket), &row);
+    Ok(())
 }
 
 /// What buckets hold and may hold, all together.
@@ -169,6 +175,7 @@ pub fn delete<R: Read>(step: &mut Step<'_, R>, actor: Actor, bucket: BucketRef) 
     step.delete(Column::Buckets, keys::bucket_by_name(&row.name));
     step.delete(Column::Buckets, keys::bucket_usage(row.bucket));
     document::delete_all(step, row.bucket)?;
+    features::forget_bucket(step, row.bucket)?;
     count(step, row.creator, made);
     Ok(Reply::Done)
 }

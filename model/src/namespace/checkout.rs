@@ -5,6 +5,7 @@ use crate::command::{CheckOut, Reply};
 use crate::fat;
 use crate::fat::rows::{CheckoutId, CheckoutPlace, CheckoutRow};
 use crate::ids::BlobId;
+use crate::namespace::lock::Removal;
 use crate::namespace::rows::{BlobRow, BlobStorage, Content, Extent, ManifestRow, VersionEntry, VersionRow};
 use crate::namespace::{authority, bounds, delete, keys, version};
 use crate::rejection::Rejection;
@@ -52,7 +53,14 @@ pub fn release<R: Read>(step: &mut Step<'_, R>, it: &CheckOut) -> Result<Reply, 
     fat::checkout::begin(step, it.id, &row)?;
     follow(step, it.id, &object)?;
     let live = version::live(step, bucket.bucket, &it.key)?;
-    delete::one_version(step, &bucket, &it.key, object.name(), live.as_ref())?;
+    delete::one_version(
+        step,
+        &bucket,
+        &it.key,
+        object.name(),
+        live.as_ref(),
+        Removal::at(it.now),
+    )?;
     Ok(Reply::Done)
 }
 

@@ -3,6 +3,7 @@
 
 use crate::command::{DeleteObject, Reply};
 use crate::ids::{BucketId, VersionId, VersionName};
+use crate::namespace::lock::{self, Removal};
 use crate::namespace::rows::{BucketRow, DeleteMarkerRow, LiveRow, VersionEntry, Versioning};
 use crate::namespace::successor::Target;
 use crate::namespace::{authority, bounds, keys, release, usage, version};
@@ -15,15 +16,19 @@ use crate::store::{Column, Read};
 /// deletes").
 ///
 /// # Errors
-/// `NoSuchBucket`, `StaleSettings`, `Invalid`, and `NoSuchKey` or `PreconditionFailed` by the conditions.
-pub fn object<R: Read>(step: &mut Step<'_, R>, delete: &DeleteObject) -> Result<Reply, Stop> {
+/// `NoSuchBucket`, `StaleSettings`, `Invalid`, `Lock`, and `NoSuchKey` or `PreconditionFailed` by the conditions.
+pub fn object<R: Read>(
+    step: &mut Step<'_, R>,
+    delete: &DeleteObject,
+    removal: Removal,
+) -> Result<Reply, Stop> {
     bounds::check_key(&delete.key)?;
     let bucket = authority::check_bucket(step, delete.bucket)?;
     authority::check_actor(step, delete.actor)?;
     let target = Target::find(step, &bucket, &delete.key)?;
     version::check_conditions(step.level, target.live(), &delete.conditions)?;
     match delete.version {
-        Some(name) => one_version(step, &bucket, &delete.key, name, target.live()),
+        Some(name) => one_version(step, &bucket, &delete.key, name, target.live(), removal),
         None => current(step, &bucket, target, delete),
     }
 }
@@ -70,6 +75,7 @@ pub(crate) fn one_version<R: Read>(
     key: &str,
     name: VersionName,
     live: Option<&LiveRow>,
+    removal: Removal,
 ) -> Result<Reply, Stop> {
     let bucket = of.bucket;
     let found = version::named(step, bucket, key, name)?;
@@ -79,6 +85,9 @@ pub(crate) fn one_version<R: Read>(
         delete_marker: matches!(found, Some(VersionEntry::DeleteMarker(_))),
     };
     let Some(removed) = found else { return Ok(reply) };
+    if let VersionEntry::Object(row) = &removed {
+        lock::check_removal(&row.metadata, removal, step.at.cluster_time)?;
+    }
     let id = removed.version();
     let was_live = live.is_some_and(|live| live.version == id);
     version::remove(step, bucket, key, &removed)?;

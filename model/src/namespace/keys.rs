@@ -36,6 +36,12 @@ pub fn bucket_document(bucket: BucketId, kind: BucketDocumentKind) -> Bytes {
     join(&[b"d", &bucket.0.to_be_bytes(), &[kind.byte()]])
 }
 
+/// `Column::Buckets`: `k` then the id: its object lock.
+#[must_use]
+pub fn bucket_lock(bucket: BucketId) -> Bytes {
+    join(&[b"k", &bucket.0.to_be_bytes()])
+}
+
 /// `Column::Buckets`: `c` then the user: how many buckets it made, 8 bytes.
 #[must_use]
 pub fn bucket_count(creator: UserId) -> Bytes {

@@ -30,17 +30,26 @@ pub mod copy;
 pub mod copy_part;
 pub mod delete;
 pub mod document;
+pub mod edit;
+pub mod encryption;
+pub mod features;
 pub mod finalize;
+pub mod grants;
+pub mod identity;
 pub mod invariants;
 pub mod keys;
+pub mod lifecycle;
 pub mod list;
 pub mod list_uploads;
 pub mod list_versions;
 pub mod locate;
+pub mod lock;
 pub mod objects;
+pub mod outbox;
 pub mod parts;
 pub mod query;
 pub mod release;
+pub mod reports;
 pub mod rows;
 pub mod successor;
 pub mod tags;
@@ -48,6 +57,9 @@ pub mod upload;
 pub mod usage;
 pub mod user;
 pub mod version;
+
+/// The format level that brought accounts, object lock, lifecycle rules and the other [`features`] of buckets and objects.
+pub const FEATURES_LEVEL: u32 = 6;
 
 #[cfg(test)]
 mod tests;

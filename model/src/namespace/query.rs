@@ -11,7 +11,8 @@ use crate::namespace::rows::{
     VersionEntry, Versioning,
 };
 use crate::namespace::{
-    bucket, document, list, list_uploads, list_versions, locate, objects, parts, upload, user, version,
+    bucket, document, encryption, features, grants, identity, lifecycle, list, list_uploads, list_versions,
+    locate, objects, outbox, parts, reports, upload, user, version,
 };
 use crate::step::ReadRows;
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
@@ -32,7 +33,7 @@ pub fn answer(rows: &impl Read, query: &Query) -> Result<Answer, StoreError> {
             Answer::Reservations(states, fat::query::cluster_time(rows)?)
         }
         Query::AccessKey(access_key) => Answer::AccessKey(access_key_row(rows, access_key)?),
-        Query::Bucket(name) => Answer::Bucket(bucket_settings(rows, name)?),
+        Query::Bucket(name) => bucket_settings(rows, name)?,
         Query::BucketDocument { bucket, kind } => {
             Answer::BucketDocument(document::get(rows, *bucket, *kind)?)
         }
@@ -113,6 +114,12 @@ pub fn answer(rows: &impl Read, query: &Query) -> Result<Answer, StoreError> {
             };
             Answer::Settled { settled, next, open }
         }
+        Query::Identity(asked) => Answer::Identity(Box::new(identity::answer(rows, asked)?)),
+        Query::Grants(asked) => Answer::Grants(Box::new(grants::answer(rows, asked)?)),
+        Query::Encryption(asked) => Answer::Encryption(Box::new(encryption::answer(rows, asked)?)),
+        Query::Lifecycle(asked) => Answer::Lifecycle(Box::new(lifecycle::answer(rows, asked)?)),
+        Query::Outbox(asked) => Answer::Outbox(Box::new(outbox::answer(rows, asked)?)),
+        Query::Reports(asked) => Answer::Reports(Box::new(reports::answer(rows, asked)?)),
         Query::Standings => Answer::Standings(fat::query::standings(rows)?),
         Query::Usage(buckets) => Answer::Usage(usage(rows, buckets)?),
         Query::UserObjects { user, after, limit } => {
@@ -133,12 +140,18 @@ pub fn answer(rows: &impl Read, query: &Query) -> Result<Answer, StoreError> {
     })
 }
 
-fn bucket_settings(rows: &impl Read, name: &str) -> Result<Option<BucketSettings>, StoreError> {
+fn bucket_settings(rows: &impl Read, name: &str) -> Result<Answer, StoreError> {
     let Some(row) = bucket::by_name(rows, name)? else {
-        return Ok(None);
+        return Ok(Answer::Bucket(None));
     };
     let documents = document::judged_by(rows, row.bucket)?;
-    Ok(Some(BucketSettings { row, documents }))
+    let features = features::of_bucket(rows, row.bucket)?;
+    let settings = BucketSettings { row, documents };
+    Ok(if features == features::BucketFeatures::default() {
+        Answer::Bucket(Some(settings))
+    } else {
+        Answer::BucketWithFeatures(settings, Box::new(features))
+    })
 }
 
 fn access_key_row(rows: &impl Read, access_key: &str) -> Result<Option<(AccessKeyRow, UserRow)>, StoreError> {

@@ -2,6 +2,7 @@
 //! Keys are described in [`super::keys`].
 
 mod bucket;
+mod metadata;
 
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::codec::{extends, follows, versioned};
@@ -16,6 +17,7 @@ pub use bucket::{
     BucketAccess, BucketDocumentKind, BucketDocumentRow, BucketRow, BucketUsageRow, CannedAcl,
     ObjectOwnership, PublicAccessBlock, Quota, Share, Versioning,
 };
+pub use metadata::{Extras, Metadata};
 
 /// The user who holds the gateways' root keys; has no row.
 pub const ROOT_USER: UserId = UserId(0);
@@ -171,19 +173,6 @@ impl Content {
         self.extent()
             .is_some_and(|extent| extent.storage == BlobStorage::Inline)
     }
-}
-
-/// Headers and user metadata, as S3 returns them.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Metadata {
-    /// System headers by lower-case name (content-type, cache-control, …).
-    pub headers: Vec<(String, String)>,
-    /// `x-amz-meta-` names without the prefix, and values.
-    pub user: Vec<(String, String)>,
-    /// Tags: keys, each once, and values.
-    pub tags: Vec<(String, String)>,
-    /// Who may reach the version, policies aside.
-    pub acl: CannedAcl,
 }
 
 /// One version of an object.

@@ -15,7 +15,7 @@ use crate::namespace::rows::{
     BucketRow, BucketUsageRow, DeleteMarkerRow, LiveRow, NullRow, Quota, UploadRow, VersionEntry, VersionRow,
     Versioning,
 };
-use crate::namespace::{keys, release, usage, version};
+use crate::namespace::{keys, lock, release, usage, version};
 use crate::step::{Step, Stop};
 use crate::store::{Column, Read, StoreError};
 
@@ -133,7 +133,8 @@ impl Cleared<'_> {
     ///
     /// # Errors
     /// `QuotaExceeded`; or when the store fails or the usage does not add up.
-    pub fn put<R: Read>(self, step: &mut Step<'_, R>, row: VersionRow) -> Result<(), Stop> {
+    pub fn put<R: Read>(self, step: &mut Step<'_, R>, mut row: VersionRow) -> Result<(), Stop> {
+        lock::lock_new(step, self.target.bucket, &mut row)?;
         let quota = self.target.quota;
         let Target {
             bucket, key, live, ..

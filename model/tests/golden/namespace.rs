@@ -59,6 +59,7 @@ pub fn metadata() -> Metadata {
         user: pair("colour", "dark red"),
         tags: pair("cost centre", ""),
         acl: CannedAcl::AuthenticatedRead,
+        extras: None,
     }
 }
 

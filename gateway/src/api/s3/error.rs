@@ -54,6 +54,7 @@ error_codes! {
     ConditionalRequestConflict 409 "A conflicting operation occurred. If using PutObject you can retry the request. If using multipart upload you should initiate another CreateMultipartUpload request and re-upload each part.";
     EntityTooLarge 400 "Your proposed upload exceeds the maximum allowed object size.";
     EntityTooSmall 400 "Your proposed upload is smaller than the minimum allowed object size.";
+    ExpiredToken 400 "The provided token has expired.";
     IllegalVersioningConfigurationException 400 "The Versioning element must be specified";
     IllegalLocationConstraintException 400 "The specified location constraint is not valid for this endpoint.";
     IncompleteBody 400 "You did not provide the number of bytes specified by the Content-Length HTTP header.";
@@ -75,11 +76,15 @@ error_codes! {
     InvalidPartOrder 400 "The list of parts was not in ascending order. The parts list must be specified in order by part number.";
     InvalidPolicyDocument 400 "The content of the form does not meet the conditions specified in the policy document.";
     InvalidRange 416 "The requested range is not satisfiable";
+    InvalidRedirectLocation 400 "The website redirect location must have a prefix of 'http://' or 'https://' or '/'.";
     InvalidRequest 400 "Invalid Request";
+    InvalidRetentionPeriod 400 "The default retention period must be a positive number of days or years, 100 years at most.";
     InvalidStorageClass 400 "The storage class that you specified is not valid.";
     InvalidTag 400 "The tag provided was not a valid tag. This error can occur if the tag did not pass input validation.";
+    InvalidTargetBucketForLogging 400 "The target bucket for logging does not exist, or does not take logs of this bucket.";
     InvalidToken 400 "The provided token is malformed or otherwise not valid.";
     InvalidURI 400 "The specified URI couldn't be parsed.";
+    InvalidWriteOffset 400 "The write offset value that you specified does not match the current object size.";
     KeyTooLongError 400 "Your key is too long.";
     MalformedACLError 400 "The ACL that you provided was not well formed or did not validate against our published schema.";
     MalformedPolicy 400 "Your policy contains a principal, an action, a resource or a condition that is not valid.";
@@ -99,6 +104,7 @@ error_codes! {
     NoSuchBucketPolicy 404 "The bucket policy does not exist";
     NoSuchKey 404 "The specified key does not exist.";
     NoSuchLifecycleConfiguration 404 "The lifecycle configuration does not exist";
+    NoSuchObjectLockConfiguration 404 "The specified object does not have an ObjectLock configuration.";
     NoSuchPublicAccessBlockConfiguration 404 "The public access block configuration was not found";
     /// Not an S3 code: see `docs/reservations.md`.
     NoSuchReservation 404 "There is no such reservation.";
@@ -127,7 +133,10 @@ error_codes! {
     SignatureDoesNotMatch 403 "The request signature we calculated does not match the signature you provided. Check your key and signing method.";
     SlowDown 503 "Please reduce your request rate.";
     TooManyBuckets 400 "You have attempted to create more buckets than are allowed for your account.";
+    TooManyConfigurations 400 "The bucket has as many configurations of this kind as it can have.";
+    TooManyParts 400 "The object has as many parts as it can have. Copy its bytes to a new object, and append to that.";
     UnexpectedContent 400 "This request contains unsupported content.";
+    UnresolvableGrantByEmailAddress 400 "The email address that you provided does not match any account on record.";
     XAmzContentSHA256Mismatch 400 "The provided 'x-amz-content-sha256' header does not match what was computed.";
 }
 

@@ -4,6 +4,7 @@ use super::Store;
 use crate::error::Error;
 use ullage_model::command::{Actor, BucketRef, Conditions, DeleteObject, Reply, SessionCommand};
 use ullage_model::ids::VersionName;
+use ullage_model::namespace::lock::LockCommand;
 use ullage_model::namespace::rows::{BucketRow, Versioning};
 use ullage_model::wire::metad::{Answer, Query, VersionsReply, VersionsRequest};
 
@@ -39,8 +40,27 @@ impl Store {
     /// # Errors
     /// A refusal, or that the metadata service does not answer.
     pub async fn delete(&self, delete: DeleteRequest) -> Result<Deleted, Error> {
+        self.delete_by(delete, SessionCommand::DeleteObject).await
+    }
+
+    /// As [`Store::delete`], past a retention in governance mode.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn delete_bypassing(&self, delete: DeleteRequest) -> Result<Deleted, Error> {
+        self.delete_by(delete, |it| {
+            SessionCommand::Lock(LockCommand::DeleteBypassing(it))
+        })
+        .await
+    }
+
+    async fn delete_by(
+        &self,
+        delete: DeleteRequest,
+        command: fn(DeleteObject) -> SessionCommand,
+    ) -> Result<Deleted, Error> {
         let (actor, bucket) = (delete.actor, delete.bucket);
-        let command = SessionCommand::DeleteObject(DeleteObject {
+        let command = command(DeleteObject {
             actor,
             bucket,
             key: delete.key,

@@ -170,11 +170,36 @@ pub enum BucketDocumentKind {
     Tagging,
     /// Who may do what.
     Policy,
+    /// How objects are encrypted that say nothing of it.
+    Encryption,
+    /// How it is served as a website.
+    Website,
+    /// Where its requests are logged.
+    Logging,
+    /// That those pay who ask.
+    RequestPayment,
 }
 
 impl BucketDocumentKind {
     /// All kinds.
-    pub const ALL: [Self; 3] = [Self::Cors, Self::Tagging, Self::Policy];
+    pub const ALL: [Self; 7] = [
+        Self::Cors,
+        Self::Tagging,
+        Self::Policy,
+        Self::Encryption,
+        Self::Website,
+        Self::Logging,
+        Self::RequestPayment,
+    ];
+
+    /// The format level from which on commands and questions may name it.
+    #[must_use]
+    pub const fn level(self) -> u32 {
+        match self {
+            Self::Cors | Self::Tagging | Self::Policy => 1,
+            _ => crate::namespace::FEATURES_LEVEL,
+        }
+    }
 
     /// The byte that stands for it in row keys.
     #[must_use]
@@ -183,16 +208,17 @@ impl BucketDocumentKind {
             Self::Cors => 1,
             Self::Tagging => 2,
             Self::Policy => 3,
+            Self::Encryption => 4,
+            Self::Website => 5,
+            Self::Logging => 6,
+            Self::RequestPayment => 7,
         }
     }
 
     /// Whether gateways judge requests by it, so that it comes along when a bucket is looked up.
     #[must_use]
     pub fn is_judged_by(self) -> bool {
-        match self {
-            Self::Cors | Self::Policy => true,
-            Self::Tagging => false,
-        }
+        self != Self::Tagging
     }
 }
 

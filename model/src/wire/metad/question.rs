@@ -10,6 +10,14 @@ use crate::fat::rows::{
 use crate::ids::{
     BucketId, CopyId, ManifestId, ReservationId, UploadId, UserId, VendorId, VersionId, VersionName,
 };
+use crate::namespace::FEATURES_LEVEL;
+use crate::namespace::encryption::{EncryptionAnswer, EncryptionQuery};
+use crate::namespace::features::BucketFeatures;
+use crate::namespace::grants::{GrantsAnswer, GrantsQuery};
+use crate::namespace::identity::{IdentityAnswer, IdentityQuery};
+use crate::namespace::lifecycle::{LifecycleAnswer, LifecycleQuery};
+use crate::namespace::outbox::{OutboxAnswer, OutboxQuery};
+use crate::namespace::reports::{ReportsAnswer, ReportsQuery};
 use crate::namespace::rows::{
     AccessKeyRow, BucketDocumentKind, BucketRow, BucketUsageRow, Checksum, DeleteMarkerRow, Etag, Extent,
     LiveRow, ObjectPart, UploadRow, UploadRow3, UserRow, VersionRow,
@@ -197,6 +205,18 @@ pub enum Query {
     Past(Vec<(PastOf, Option<u64>)>),
     /// All vendors with their room by device class. Answers `Answer::Rooms`. From format level 5 on.
     Rooms,
+    /// Of accounts and their users, groups, roles and policies. Answers `Answer::Identity`. From format level 6 on.
+    Identity(IdentityQuery),
+    /// Of owners and access control lists. Answers `Answer::Grants`. From format level 6 on.
+    Grants(GrantsQuery),
+    /// Of keys, and how objects are encrypted. Answers `Answer::Encryption`. From format level 6 on.
+    Encryption(EncryptionQuery),
+    /// Of lifecycle rules. Answers `Answer::Lifecycle`. From format level 6 on.
+    Lifecycle(LifecycleQuery),
+    /// Of notifications and replication. Answers `Answer::Outbox`. From format level 6 on.
+    Outbox(OutboxQuery),
+    /// Of access logs and inventories. Answers `Answer::Reports`. From format level 6 on.
+    Reports(ReportsQuery),
 }
 
 /// A bucket as gateways need to know it.
@@ -263,6 +283,13 @@ impl Query {
             | Self::LostObjects { .. }
             | Self::Past(_)
             | Self::Rooms => RESERVATION_LEVEL,
+            Self::Identity(_)
+            | Self::Grants(_)
+            | Self::Encryption(_)
+            | Self::Lifecycle(_)
+            | Self::Outbox(_)
+            | Self::Reports(_) => FEATURES_LEVEL,
+            Self::BucketDocument { kind, .. } if kind.level() > 1 => kind.level(),
             _ => 0,
         }
     }
@@ -301,6 +328,12 @@ impl Query {
                 | Self::Users
                 | Self::AccessKeys
                 | Self::UsersNamed(_)
+                | Self::Identity(_)
+                | Self::Grants(_)
+                | Self::Encryption(_)
+                | Self::Lifecycle(_)
+                | Self::Outbox(_)
+                | Self::Reports(_)
         ) || matches!(self, Self::Usage(buckets) if buckets.len() > 1)
     }
 }
@@ -492,6 +525,20 @@ pub enum Answer {
     Past(Vec<PastPage>, Option<WallTime>),
     /// Vendors with their rooms by device class.
     Rooms(Vec<(VendorRow, Vec<(String, RoomRow)>)>),
+    /// In place of `Bucket`, of one that uses what came with format level 6. A gateway that cannot read it cannot judge requests there.
+    BucketWithFeatures(BucketSettings, Box<BucketFeatures>),
+    /// Of accounts and their users, groups, roles and policies.
+    Identity(Box<IdentityAnswer>),
+    /// Of owners and access control lists.
+    Grants(Box<GrantsAnswer>),
+    /// Of keys, and how objects are encrypted.
+    Encryption(Box<EncryptionAnswer>),
+    /// Of lifecycle rules.
+    Lifecycle(Box<LifecycleAnswer>),
+    /// Of notifications and replication.
+    Outbox(Box<OutboxAnswer>),
+    /// Of access logs and inventories.
+    Reports(Box<ReportsAnswer>),
 }
 
 /// What there is under a key, or under a version's name.

@@ -115,6 +115,15 @@ impl Reply {
         reply
     }
 
+    /// The same with more headers, whose names are in lower case.
+    #[must_use]
+    pub fn with_headers(mut self, headers: impl IntoIterator<Item = (&'static str, String)>) -> Self {
+        for (name, value) in headers {
+            self.set(HeaderName::from_static(name), &value);
+        }
+        self
+    }
+
     /// Adds the offer of a release: its token, and the algorithm by which the store knows a digest.
     pub(super) fn add_release(&mut self, token: &str, algorithm: &str) {
         self.set(HeaderName::from_static("x-ullage-release-token"), token);

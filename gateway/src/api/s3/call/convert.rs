@@ -127,6 +127,7 @@ pub(crate) fn row_metadata(headers: ObjectHeaders, tags: Tags) -> rows::Metadata
         user: headers.metadata.into_iter().collect(),
         tags: tags.0,
         acl: rows::CannedAcl::Private,
+        extras: None,
     }
 }
 

@@ -150,6 +150,14 @@ fn of_rejection(rejection: &Rejection) -> S3Error {
             S3Error::new(code, format!("{reservation} {problem}."))
                 .with("Reservation", reservation.to_string())
         }
+        Rejection::Identity(problem) => problem.into(),
+        Rejection::Grants(problem) => problem.into(),
+        Rejection::Encryption(problem) => problem.into(),
+        Rejection::Lifecycle(problem) => problem.into(),
+        Rejection::Outbox(problem) => problem.into(),
+        Rejection::Reports(problem) => problem.into(),
+        Rejection::Lock(problem) => problem.into(),
+        Rejection::Edit(problem) => problem.into(),
         Rejection::StaleSettings => s3_error(Error::StaleSettings),
         Rejection::Cluster(_)
         | Rejection::Invalid(_)

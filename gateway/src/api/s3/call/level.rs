@@ -19,14 +19,7 @@ impl Call<'_> {
     /// # Errors
     /// NotImplemented if it is not; or what asking for it fails with.
     pub(crate) async fn require_level(&self, level: u32, what: &str) -> Result<()> {
-        let known = &self.level.0;
-        if level <= 1 || level <= known.load(Ordering::Relaxed) {
-            return Ok(());
-        }
-        let members = self.store.members(MembersRequest::List);
-        let told = members.await.map_err(s3_error)?.format_level.unwrap_or(1);
-        known.fetch_max(told, Ordering::Relaxed);
-        if level <= told {
+        if self.has_level(level).await? {
             return Ok(());
         }
         Err(S3Error::new(
@@ -35,6 +28,21 @@ impl Call<'_> {
                 "{what} can be used when the upgrade of this store has been finalized: `ullage admin upgrade finalize`."
             ),
         ))
+    }
+
+    /// Whether the cluster is at format `level`. Below it nothing can have been set that needs it.
+    ///
+    /// # Errors
+    /// What asking for it fails with.
+    pub(crate) async fn has_level(&self, level: u32) -> Result<bool> {
+        let known = &self.level.0;
+        if level <= 1 || level <= known.load(Ordering::Relaxed) {
+            return Ok(true);
+        }
+        let members = self.store.members(MembersRequest::List);
+        let told = members.await.map_err(s3_error)?.format_level.unwrap_or(1);
+        known.fetch_max(told, Ordering::Relaxed);
+        Ok(level <= told)
     }
 
     /// The format level that the cluster is at, as far as is known here.

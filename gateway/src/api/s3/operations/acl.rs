@@ -10,6 +10,7 @@ use super::read::look_at;
 use super::versioning::{change_undone, shown as version_shown, version_name};
 use crate::api::s3::acl::{self, CannedAcl};
 use crate::api::s3::answer::{access_control_policy, deleted, ownership_controls};
+use crate::api::s3::call::authorize::Caller;
 use crate::api::s3::call::authorize::Needs;
 use crate::api::s3::call::{Body, Call, owner};
 use crate::api::s3::error::{ErrorCode, Result, S3Error};
@@ -315,4 +316,39 @@ async fn put_object_acl(call: &Call<'_>, body: Body<'_>, request: &PutObjectAcl)
         .await
         .map_err(|error| change_undone(error, "PUT", &object.key, version_id))?;
     Ok(Reply::empty(StatusCode::OK).with_version(version_shown(changed)))
+}
+
+impl From<&ullage_model::namespace::grants::GrantsProblem> for crate::api::s3::S3Error {
+    fn from(problem: &ullage_model::namespace::grants::GrantsProblem) -> Self {
+        Self::new(
+            crate::api::s3::error::ErrorCode::InvalidRequest,
+            problem.to_string(),
+        )
+    }
+}
+
+/// The list that a new object is asked to have.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct AskedAcl(Option<CannedAcl>);
+
+impl AskedAcl {
+    pub(super) fn read(head: &Head<'_>) -> Result<Self> {
+        CannedAcl::parse_header(head).map(Self)
+    }
+
+    pub(super) fn is_given(&self) -> bool {
+        self.0.is_some()
+    }
+
+    pub(super) async fn apply(
+        &self,
+        _call: &Call<'_>,
+        _caller: &Caller,
+        bucket: &Bucket,
+        metadata: &mut rows::Metadata,
+    ) -> Result<()> {
+        check_acl(bucket, self.0)?;
+        metadata.acl = row_acl(self.0);
+        Ok(())
+    }
 }

@@ -9,6 +9,7 @@ use crate::api::s3::requests::BucketRequest;
 use crate::data::put::PutError;
 use crate::data::settings::{Bucket, bucket_ref};
 use futures::{FutureExt as _, TryFutureExt as _};
+use std::sync::Arc;
 use ullage_model::namespace::rows::{BucketAccess, BucketDocumentKind};
 
 /// Answers a document as it was set.
@@ -36,12 +37,26 @@ pub(super) async fn document(
 ) -> Result<String> {
     let name = &request.bucket;
     let found = call.decided(name, |_, bucket| async move {
+        if !call.has_level(kind.level()).await.map_err(PutError::Refused)? {
+            return Ok(None);
+        }
         Ok(call.store.bucket_document(&bucket, kind).await?)
     });
     let found = found
         .await
         .map_err(|error| write_error(error, &WriteCondition::Always))?;
     found.ok_or_else(|| S3Error::from(absent).with("BucketName", name))
+}
+
+/// The bucket as it is now, for settings that are answered from it: what is cached may be older than what another gateway has set.
+pub(super) async fn fresh(call: &Call<'_>, name: &str) -> Result<Arc<Bucket>> {
+    let confirmed = call.decided(name, |_, bucket| async move {
+        Ok(call.store.directory().confirm_bucket(&bucket).await?)
+    });
+    confirmed
+        .await
+        .map_err(|error| write_error(error, &WriteCondition::Always))?;
+    call.bucket(name).await
 }
 
 /// Sets or deletes a document that was verified.
@@ -66,6 +81,12 @@ pub(super) async fn set_checked(
     let (document, check) = (&document, &check);
     let done = call.decided(name, |actor, bucket| async move {
         check(&bucket).map_err(PutError::Refused)?;
+        if document.is_none() && !call.has_level(kind.level()).await.map_err(PutError::Refused)? {
+            return Ok(());
+        }
+        call.require_level(kind.level(), call.operation)
+            .await
+            .map_err(PutError::Refused)?;
         let set = call
             .store
             .set_bucket_document(actor, bucket_ref(&bucket), kind, document.clone());

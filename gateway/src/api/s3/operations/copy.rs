@@ -1,13 +1,12 @@
 //! CopyObject: by reference as long as the class stays the same, else through the gateway into room of the new
 //! class.
 
-use super::acl::{check_acl, row_acl};
 use super::headers;
+use super::object_options::ObjectOptions;
 use super::operation::Here::Partly;
 use super::operation::{Handler, Operation, Work, answer_bodiless};
 use super::versioning::shown;
 use crate::api::reservations::RESERVATION_HEADER;
-use crate::api::s3::acl::CannedAcl;
 use crate::api::s3::answer::CopyAnswer;
 use crate::api::s3::call::authorize::{Caller, Need, Needs, RequestDetails, Stored};
 use crate::api::s3::call::convert::{
@@ -47,6 +46,12 @@ pub(super) const OPERATIONS: &[Operation] = &[Operation {
     headers: &[
         RESERVATION_HEADER,
         "x-amz-acl",
+        "x-amz-grant-full-control",
+        "x-amz-grant-read",
+        "x-amz-grant-read-acp",
+        "x-amz-grant-write",
+        "x-amz-grant-write-acp",
+        "x-amz-website-redirect-location",
         "x-amz-server-side-encryption",
         "x-amz-storage-class",
         "x-amz-metadata-directive",
@@ -54,10 +59,8 @@ pub(super) const OPERATIONS: &[Operation] = &[Operation {
     refuses: &[
         headers::CUSTOMER_KEYS,
         headers::CUSTOMER_KEYS_OF_SOURCE,
-        headers::GRANTS,
         headers::KMS,
-        headers::OBJECT_LOCK,
-        headers::WEBSITE,
+        headers::EVENT_HOLD,
     ],
     conditional: true,
     work: Work::Handler(&Handler {
@@ -81,8 +84,8 @@ pub struct CopyObject {
     pub headers: Option<ObjectHeaders>,
     /// The copy's tags, if they are not the source's (`x-amz-tagging-directive: REPLACE`).
     pub tags: Option<Tags>,
-    /// The copy's `x-amz-acl`; the source's list never comes along.
-    pub acl: Option<CannedAcl>,
+    /// Its access control list, its lock, and the like.
+    pub options: ObjectOptions,
     /// `x-amz-storage-class` as sent.
     pub storage_class: Option<String>,
     /// To be decided together with the write.
@@ -112,7 +115,7 @@ impl CopyObject {
             } else {
                 None
             },
-            acl: CannedAcl::parse_header(head)?,
+            options: ObjectOptions::read(head)?,
             storage_class: storage_class(head)?,
             condition: WriteCondition::parse(head)?,
             checksum: head
@@ -123,6 +126,7 @@ impl CopyObject {
         let to_itself = (&copy.source.bucket, &copy.source.key) == (&copy.bucket, &copy.key);
         let changes = copy.headers.is_some()
             || copy.storage_class.is_some()
+            || copy.options.redirect.is_some()
             || head.amz("x-amz-server-side-encryption")?.is_some();
         // Naming a version brings an old one back.
         if to_itself && !changes && copy.source.version_id.is_none() {
@@ -141,11 +145,10 @@ impl CopyObject {
         let stored = Stored {
             bucket: &self.bucket,
             key: &self.key,
-            has_acl: self.acl.is_some(),
             tags: self.tags.as_ref(),
             copy_source: Some(self.source.name()),
         };
-        let mut needs = stored.needs();
+        let mut needs = self.options.needs(stored);
         needs.push(self.source.need());
         Needs::Of(needs)
     }
@@ -240,10 +243,9 @@ impl Copying<'_> {
         self.request.tags.is_none() && !of_source.tags.is_empty()
     }
 
-    /// What the target's bucket must allow beside the copy itself: its access control list, and tags that come along.
+    /// What the target's bucket must allow beside the copy itself: tags that come along.
     fn allow_target(&self, of_source: &Metadata) -> Result<()> {
         let request = self.request;
-        check_acl(&self.target, request.acl)?;
         if !self.takes_tags_along(of_source) {
             return Ok(());
         }
@@ -256,21 +258,30 @@ impl Copying<'_> {
         self.call.require(&self.caller, &self.target, &set)
     }
 
-    /// Headers, metadata and tags of the copy: the source's, but for what is to be replaced. Its access control list
-    /// is its own.
-    fn metadata(&self, of_source: Metadata) -> Metadata {
+    /// Headers, metadata and tags of the copy: the source's, but for what is to be replaced. Its options are its own.
+    async fn metadata(&self, of_source: Metadata) -> Result<Metadata> {
         let tags = match &self.request.tags {
             Some(tags) => tags.0.clone(),
             None => of_source.tags,
         };
-        let metadata = match &self.request.headers {
+        let mut metadata = match &self.request.headers {
             Some(headers) => row_metadata(headers.clone(), Tags(tags)),
-            None => Metadata { tags, ..of_source },
+            None => Metadata {
+                tags,
+                headers: of_source.headers,
+                user: of_source.user,
+                ..Metadata::default()
+            },
         };
-        Metadata {
-            acl: row_acl(self.request.acl),
-            ..metadata
-        }
+        self.apply_options(&mut metadata).await?;
+        Ok(metadata)
+    }
+
+    async fn apply_options(&self, metadata: &mut Metadata) -> Result<()> {
+        self.request
+            .options
+            .apply(self.call, &self.caller, &self.target, metadata)
+            .await
     }
 
     /// The checksum asked for, if it is another one than the source's: then the bytes are read for it.
@@ -315,7 +326,10 @@ impl Copying<'_> {
             target: bucket_ref(&self.target),
             key: self.request.key.clone(),
             conditions: conditions(&self.request.condition),
-            metadata: self.metadata(source.version.metadata),
+            metadata: self
+                .metadata(source.version.metadata)
+                .await
+                .map_err(PutError::Refused)?,
             checksum,
         };
         Ok(self.call.store.copy(copy).await?)
@@ -335,7 +349,10 @@ impl Copying<'_> {
         let store = self.call.store;
         let mut upload = ObjectBytes {
             bytes: source.read(self.call, (0, version.bytes), wanted).await?,
-            metadata: self.metadata(source.version.metadata),
+            metadata: self
+                .metadata(source.version.metadata)
+                .await
+                .map_err(PutError::Refused)?,
             copying: self,
         };
         let stored = stored(
@@ -373,6 +390,7 @@ impl Upload for ObjectBytes<'_> {
             (self.copying.caller, self.copying.target) = call.decide_anew(&request.bucket).await?;
             // Tags that come along are those of the copy.
             self.copying.allow_target(&self.metadata)?;
+            self.copying.apply_options(&mut self.metadata).await?;
         }
         Ok(ObjectFinish {
             actor: self.copying.caller.actor,

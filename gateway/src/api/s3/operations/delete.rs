@@ -1,5 +1,6 @@
 //! DeleteObject and DeleteObjects.
 
+use super::object_lock;
 use super::operation::Here::Partly;
 use super::operation::{Handler, Operation, Work, answer, answer_bodiless, document};
 use super::versioning::{shown, version_name};
@@ -188,7 +189,12 @@ async fn delete(call: &Call<'_>, bucket: &str, object: &ObjectToDelete) -> Resul
             version,
             conditions,
         };
-        Ok(call.store.delete(delete).await?)
+        let bypass = object_lock::bypasses(call, actor, &bucket, &object.key).await;
+        Ok(if bypass.map_err(PutError::Refused)? {
+            call.store.delete_bypassing(delete).await?
+        } else {
+            call.store.delete(delete).await?
+        })
     });
     let deleted = deleted.await.map_err(|error| match error {
         PutError::Failed(Error::Rejected(Rejection::PreconditionFailed)) => object.condition.refusal(true),

@@ -51,18 +51,12 @@ pub(super) const KMS: &[RefusedHeader] = &[
 /// Says how an object is to be encrypted.
 pub(crate) const ENCRYPTION: &str = "x-amz-server-side-encryption";
 
-/// Objects that may not be deleted.
-pub(super) const OBJECT_LOCK: &[RefusedHeader] = &[
-    always("x-amz-object-lock-mode"),
-    always("x-amz-object-lock-retain-until-date"),
-    unless("x-amz-object-lock-legal-hold", &["OFF"]),
+/// Retentions that begin with an event.
+pub(super) const EVENT_HOLD: &[RefusedHeader] = &[
     unless("x-amz-object-lock-event-hold", &["OFF"]),
     always("x-amz-object-lock-event-hold-duration-days"),
     always("x-amz-object-lock-event-hold-duration-years"),
 ];
-
-/// Objects that a website answers with another address.
-pub(super) const WEBSITE: &[RefusedHeader] = &[always("x-amz-website-redirect-location")];
 
 /// Bytes that are to be written into an object.
 pub(super) const INTO_OBJECT: &[RefusedHeader] =

@@ -13,20 +13,32 @@ mod copy_part;
 mod copy_source;
 mod cors;
 mod delete;
+pub(crate) mod encryption;
 pub(super) mod headers;
+pub(crate) mod inventory;
+pub(crate) mod lifecycle;
 pub(super) mod listing;
+pub(crate) mod logging;
 pub(super) mod multipart;
 mod not_configured;
 mod not_offered;
+pub(crate) mod notification;
+pub(crate) mod object_lock;
+mod object_options;
 pub(crate) mod operation;
 mod post;
 mod public_access;
 pub(super) mod read;
 mod release;
+pub(crate) mod rename;
+pub(crate) mod replication;
+pub(crate) mod request_payment;
 mod reservations;
+pub(crate) mod select;
 mod tagging;
 pub(super) mod uploads;
 pub(super) mod versioning;
+pub(crate) mod website;
 pub(super) mod write;
 
 use self::operation::TypedRequest;
@@ -52,18 +64,29 @@ const FAMILIES: &[&[Operation]] = &[
     copy_part::OPERATIONS,
     cors::OPERATIONS,
     delete::OPERATIONS,
+    encryption::OPERATIONS,
+    inventory::OPERATIONS,
+    lifecycle::OPERATIONS,
     listing::OPERATIONS,
+    logging::OPERATIONS,
     multipart::OPERATIONS,
     not_configured::OPERATIONS,
     not_offered::OPERATIONS,
+    notification::OPERATIONS,
+    object_lock::OPERATIONS,
     post::OPERATIONS,
     public_access::OPERATIONS,
     read::OPERATIONS,
-    reservations::OPERATIONS,
     release::OPERATIONS,
+    rename::OPERATIONS,
+    replication::OPERATIONS,
+    request_payment::OPERATIONS,
+    reservations::OPERATIONS,
+    select::OPERATIONS,
     tagging::OPERATIONS,
     uploads::OPERATIONS,
     versioning::OPERATIONS,
+    website::OPERATIONS,
     write::OPERATIONS,
 ];
 

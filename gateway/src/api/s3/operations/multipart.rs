@@ -1,12 +1,11 @@
 //! Multipart uploads but for the parts' bytes: begin, complete, give up.
 
-use super::acl::{check_acl, row_acl};
 use super::headers;
+use super::object_options::ObjectOptions;
 use super::operation::Here::{Partly, Yes};
 use super::operation::{Handler, Operation, Work, answer, answer_bodiless};
 use super::versioning::shown;
 use crate::api::reservations::RESERVATION_HEADER;
-use crate::api::s3::acl::CannedAcl;
 use crate::api::s3::answer::{CompleteAnswer, InitiateAnswer, deleted};
 use crate::api::s3::body::BodyUse;
 use crate::api::s3::call::authorize::{Needs, Stored};
@@ -34,7 +33,7 @@ use crate::error::Error;
 use crate::policy::Action;
 use bytes::Bytes;
 use ullage_model::command::{ListedPart, UploadRef};
-use ullage_model::namespace::rows::{self, Etag, Metadata, UploadRow, UploadState};
+use ullage_model::namespace::rows::{self, Etag, UploadRow, UploadState};
 use ullage_model::rejection::Rejection;
 
 pub(super) const OPERATIONS: &[Operation] = &[
@@ -42,17 +41,17 @@ pub(super) const OPERATIONS: &[Operation] = &[
         here: Partly("as PutObject; checksum algorithm and type"),
         headers: &[
             "x-amz-acl",
+            "x-amz-grant-full-control",
+            "x-amz-grant-read",
+            "x-amz-grant-read-acp",
+            "x-amz-grant-write",
+            "x-amz-grant-write-acp",
+            "x-amz-website-redirect-location",
             "x-amz-server-side-encryption",
             "x-amz-storage-class",
             RESERVATION_HEADER,
         ],
-        refuses: &[
-            headers::CUSTOMER_KEYS,
-            headers::GRANTS,
-            headers::KMS,
-            headers::OBJECT_LOCK,
-            headers::WEBSITE,
-        ],
+        refuses: &[headers::CUSTOMER_KEYS, headers::KMS, headers::EVENT_HOLD],
         work: Work::Handler(&Handler {
             read: CreateMultipartUpload::read,
             needs: CreateMultipartUpload::needs,
@@ -105,8 +104,8 @@ pub struct CreateMultipartUpload {
     pub headers: ObjectHeaders,
     /// Its tags.
     pub tags: Tags,
-    /// Its `x-amz-acl`.
-    pub acl: Option<CannedAcl>,
+    /// Its access control list, its lock, and the like.
+    pub options: ObjectOptions,
     /// As in PutObject.
     pub storage_class: Option<String>,
     /// The checksum that parts and object shall have, if one was asked for.
@@ -120,7 +119,7 @@ impl CreateMultipartUpload {
             key: key(head)?,
             headers: ObjectHeaders::parse(head)?,
             tags: Tags::parse_header(head)?,
-            acl: CannedAcl::parse_header(head)?,
+            options: ObjectOptions::read(head)?,
             storage_class: storage_class(head)?,
             checksum: upload_checksum(head)?,
         })
@@ -130,11 +129,10 @@ impl CreateMultipartUpload {
         let stored = Stored {
             bucket: &self.bucket,
             key: &self.key,
-            has_acl: self.acl.is_some(),
             tags: Some(&self.tags),
             copy_source: None,
         };
-        Needs::Of(stored.needs())
+        Needs::Of(self.options.needs(stored))
     }
 }
 
@@ -223,27 +221,23 @@ async fn create(call: &Call<'_>, request: &CreateMultipartUpload) -> Result<Repl
         .storage_class
         .clone()
         .unwrap_or_else(|| DEFAULT_CLASS.to_owned());
-    let metadata = Metadata {
-        acl: row_acl(request.acl),
-        ..row_metadata(request.headers.clone(), request.tags.clone())
-    };
     let checksum = request
         .checksum
         .map(|(named, of)| (row_algorithm(named), row_kind(of)));
     let reserved = call.reserved().await?;
-    let made = call.decided(&request.bucket, |actor, bucket| {
-        let checked = check_acl(&bucket, request.acl).map_err(PutError::Refused);
-        let new = NewUpload {
-            actor,
+    let made = call.decided_as(&request.bucket, |caller, bucket| {
+        let mut new = NewUpload {
+            actor: caller.actor,
             bucket: bucket_ref(&bucket),
             key: request.key.clone(),
             class: class.clone(),
-            metadata: metadata.clone(),
+            metadata: row_metadata(request.headers.clone(), request.tags.clone()),
             checksum,
             reservation: reserved.map(|under| under.reserved.0),
         };
         async move {
-            checked?;
+            let applied = request.options.apply(call, &caller, &bucket, &mut new.metadata);
+            applied.await.map_err(PutError::Refused)?;
             let asked = request.checksum.map(|(algorithm, _)| algorithm);
             call.require_checksum(asked).await.map_err(PutError::Refused)?;
             Ok(call.store.create_upload(new).await?)

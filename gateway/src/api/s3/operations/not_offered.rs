@@ -23,9 +23,6 @@ pub(super) const OPERATIONS: &[Operation] = &[
         "PutBucketIntelligentTieringConfiguration",
         Put.bucket(&["intelligent-tiering"]),
     ),
-    Operation::new("PutBucketInventoryConfiguration", Put.bucket(&["inventory"])),
-    Operation::new("PutBucketLifecycleConfiguration", Put.bucket(&["lifecycle"])),
-    Operation::new("PutBucketLogging", Put.bucket(&["logging"])),
     Operation::new(
         "UpdateBucketMetadataInventoryTableConfiguration",
         Put.bucket(&["metadataInventoryTable"]),
@@ -36,24 +33,12 @@ pub(super) const OPERATIONS: &[Operation] = &[
     ),
     Operation::new("PutBucketMetricsConfiguration", Put.bucket(&["metrics"])),
     Operation::new(
-        "PutBucketNotificationConfiguration",
-        Put.bucket(&["notification"]),
-    ),
-    Operation::new("PutObjectLockConfiguration", Put.bucket(&["object-lock"])),
-    Operation::new("PutBucketReplication", Put.bucket(&["replication"])),
-    Operation::new("PutBucketRequestPayment", Put.bucket(&["requestPayment"])),
-    Operation::new("PutBucketWebsite", Put.bucket(&["website"])),
-    Operation::new(
         "DeleteBucketAnalyticsConfiguration",
         Delete.bucket(&["analytics"]),
     ),
     Operation::new(
         "DeleteBucketIntelligentTieringConfiguration",
         Delete.bucket(&["intelligent-tiering"]),
-    ),
-    Operation::new(
-        "DeleteBucketInventoryConfiguration",
-        Delete.bucket(&["inventory"]),
     ),
     Operation::new(
         "DeleteBucketMetadataConfiguration",
@@ -83,11 +68,6 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation::new("ListObjectAnnotations", Get.object(&["annotation"])),
     Operation::new("GetObjectTorrent", Get.object(&["torrent"])),
     Operation::new("PutObjectAnnotation", Put.object(&["annotation"])),
-    Operation::new("UpdateObjectEncryption", Put.object(&["encryption"])),
-    Operation::new("PutObjectLegalHold", Put.object(&["legal-hold"])),
-    Operation::new("RenameObject", Put.object(&["renameObject"])),
-    Operation::new("PutObjectRetention", Put.object(&["retention"])),
-    Operation::new("SelectObjectContent", Post.object(&["select"])),
     Operation::new("RestoreObject", Post.object(&["restore"])),
     Operation::new("DeleteObjectAnnotation", Delete.object(&["annotation"])),
 ];

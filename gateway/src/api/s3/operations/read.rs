@@ -3,7 +3,7 @@
 
 use super::operation::Here::Partly;
 use super::operation::{Handler, Operation, Work, answer_bodiless};
-use super::{headers, release};
+use super::{headers, object_options, release};
 use crate::api::s3::answer::{ObjectInfo, PartInfo, ReadAnswer};
 use crate::api::s3::call::authorize::{Need, Needs, READ};
 use crate::api::s3::call::convert::{checksum, etag, object_checksum, object_headers, time};
@@ -148,7 +148,7 @@ impl ReadObject {
 }
 
 /// GetObject.
-async fn get(call: &Call<'_>, request: &ReadObject) -> Result<Answer> {
+pub(super) async fn get(call: &Call<'_>, request: &ReadObject) -> Result<Answer> {
     // Conditions and If-Range are judged when the version is known; this says which places to ask for with it.
     let likely = match request.part_number {
         Some(number) => ByteRange::Part(number),
@@ -165,6 +165,7 @@ async fn get(call: &Call<'_>, request: &ReadObject) -> Result<Answer> {
         .await
         .map_err(|error| write_error(error, &WriteCondition::Always))?;
     let mut object = found(object, "GET", &request.key, version_id)?;
+    let described = object_options::describe(call, &bucket, &request.key, &object.version);
     let info = info(&mut object.version, object.part.as_ref());
     let answer = match info.answer(request) {
         Ok(answer) => answer,
@@ -174,7 +175,9 @@ async fn get(call: &Call<'_>, request: &ReadObject) -> Result<Answer> {
         ReadAnswer::NotModified(reply) => (reply, None),
         ReadAnswer::Bytes(reply, range) => (reply, range),
     };
-    let mut reply = reply.with_version(shown(object.version_name));
+    let mut reply = reply
+        .with_version(shown(object.version_name))
+        .with_headers(described);
     offer(call, request, (&bucket, &object.version), &mut reply).await?;
     let Some(range) = range else {
         return Ok(Answer::Whole(reply));
@@ -194,16 +197,17 @@ async fn get(call: &Call<'_>, request: &ReadObject) -> Result<Answer> {
 }
 
 /// HeadObject.
-async fn head(call: &Call<'_>, request: &ReadObject) -> Result<Reply> {
+pub(super) async fn head(call: &Call<'_>, request: &ReadObject) -> Result<Reply> {
     let named = (
         request.bucket.as_str(),
         request.key.as_str(),
         request.version_id.as_deref(),
     );
     let (mut found, bucket) = look_at(call, "HEAD", named, request.part_number).await?;
+    let described = object_options::describe(call, &bucket, &request.key, &found.version);
     match info(&mut found.version, found.part.as_ref()).answer(request) {
         Ok(ReadAnswer::NotModified(reply) | ReadAnswer::Bytes(reply, _)) => {
-            let mut reply = reply.with_version(shown(found.name));
+            let mut reply = reply.with_version(shown(found.name)).with_headers(described);
             offer(call, request, (&bucket, &found.version), &mut reply).await?;
             Ok(reply)
         }

@@ -175,13 +175,7 @@ pub(super) fn change_undone(
 
 /// GetBucketVersioning.
 async fn get(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
-    let bucket = call.bucket(&request.bucket).await?;
-    // What is cached may be older than what another gateway has set.
-    let confirmed = call.store.directory().confirm_bucket(&bucket).await;
-    let bucket = match confirmed {
-        Ok(()) => call.bucket(&request.bucket).await?,
-        Err(error) => return Err(write_error(error.into(), &WriteCondition::Always)),
-    };
+    let bucket = super::bucket_documents::fresh(call, &request.bucket).await?;
     Ok(bucket_versioning(match bucket.versioning {
         Versioning::Off => None,
         Versioning::Enabled => Some(VersioningStatus::Enabled),

@@ -1,14 +1,13 @@
 //! Operations that bring bytes: PutObject and UploadPart. The body is decoded and verified while the data path
 //! pulls it; what it becomes is said after its last byte, so that a wrong digest changes nothing.
 
-use super::acl::{check_acl, row_acl};
 use super::headers;
 use super::multipart::open_upload;
+use super::object_options::ObjectOptions;
 use super::operation::Here::{Partly, Yes};
 use super::operation::{Handler, Operation, Work, answer};
 use super::versioning::shown;
 use crate::api::reservations::RESERVATION_HEADER;
-use crate::api::s3::acl::CannedAcl;
 use crate::api::s3::answer::{StoredAnswer, WrittenPart};
 use crate::api::s3::body::{BodyDigests, BodyUse};
 use crate::api::s3::call::authorize::{Needs, Stored};
@@ -67,17 +66,21 @@ pub(crate) const PUT_OBJECT: Operation = Operation {
     body: BodyUse::Object,
     headers: &[
         "x-amz-acl",
+        "x-amz-grant-full-control",
+        "x-amz-grant-read",
+        "x-amz-grant-read-acp",
+        "x-amz-grant-write",
+        "x-amz-grant-write-acp",
+        "x-amz-website-redirect-location",
         "x-amz-server-side-encryption",
         "x-amz-storage-class",
         RESERVATION_HEADER,
     ],
     refuses: &[
         headers::CUSTOMER_KEYS,
-        headers::GRANTS,
         headers::INTO_OBJECT,
         headers::KMS,
-        headers::OBJECT_LOCK,
-        headers::WEBSITE,
+        headers::EVENT_HOLD,
     ],
     conditional: true,
     work: Work::Handler(&Handler {
@@ -99,8 +102,8 @@ pub struct PutObject {
     pub headers: ObjectHeaders,
     /// `x-amz-tagging`
     pub tags: Tags,
-    /// `x-amz-acl`
-    pub acl: Option<CannedAcl>,
+    /// Its access control list, its lock, and the like.
+    pub options: ObjectOptions,
     /// `x-amz-storage-class` as sent: a class of the FAT, or InvalidStorageClass.
     pub storage_class: Option<String>,
     /// To be decided together with the write.
@@ -118,7 +121,7 @@ impl PutObject {
             key: key(head)?,
             headers: ObjectHeaders::parse(head)?,
             tags: Tags::parse_header(head)?,
-            acl: CannedAcl::parse_header(head)?,
+            options: ObjectOptions::read(head)?,
             storage_class: storage_class(head)?,
             condition: WriteCondition::parse(head)?,
         })
@@ -129,11 +132,10 @@ impl PutObject {
         let stored = Stored {
             bucket: &self.bucket,
             key: &self.key,
-            has_acl: self.acl.is_some(),
             tags: Some(&self.tags),
             copy_source: None,
         };
-        Needs::Of(stored.needs())
+        Needs::Of(self.options.needs(stored))
     }
 }
 
@@ -171,7 +173,11 @@ pub(super) async fn store_object<S: ByteSource>(
     request: &PutObject,
 ) -> Result<(StoredAnswer, Option<String>)> {
     let bucket = call.bucket(&request.bucket).await?;
-    check_acl(&bucket, request.acl)?;
+    let mut metadata = row_metadata(request.headers.clone(), request.tags.clone());
+    request
+        .options
+        .apply(call, &call.caller, &bucket, &mut metadata)
+        .await?;
     call.require_checksum(plan.promised_checksum().algorithm())
         .await?;
     // A condition that does not hold is to be heard of first.
@@ -197,10 +203,7 @@ pub(super) async fn store_object<S: ByteSource>(
         actor: call.caller.actor,
         bucket,
         request,
-        metadata: Metadata {
-            acl: row_acl(request.acl),
-            ..row_metadata(request.headers.clone(), request.tags.clone())
-        },
+        metadata,
     };
     let stored = call.store.put(&put_request, &mut upload).await;
     let stored = stored.map_err(|error| write_error(error, &request.condition))?;
@@ -289,7 +292,10 @@ impl<S: ByteSource> Upload for ObjectUpload<'_, S> {
         let digests = self.body.digests()?;
         if stale {
             let (caller, bucket) = self.call.decide_anew(&self.bucket.name).await?;
-            check_acl(&bucket, self.request.acl)?;
+            self.request
+                .options
+                .apply(self.call, &caller, &bucket, &mut self.metadata)
+                .await?;
             (self.actor, self.bucket) = (caller.actor, bucket);
         }
         Ok(ObjectFinish {

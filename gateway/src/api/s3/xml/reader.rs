@@ -3,7 +3,7 @@
 //! and makes no tree. The size of the whole document is the caller's bound.
 
 use quick_xml::Reader;
-use quick_xml::events::Event;
+use quick_xml::events::{BytesStart, Event};
 
 use super::super::error::{Result, S3Error};
 use super::super::limits::XML_DEPTH_MAX;
@@ -43,14 +43,7 @@ impl<'a> XmlReader<'a> {
     pub fn next_child(&mut self) -> Result<Option<String>> {
         loop {
             match self.event()? {
-                Event::Start(start) => {
-                    let name = start.local_name().into_inner().to_owned();
-                    self.depth += 1;
-                    if self.depth > XML_DEPTH_MAX {
-                        return Err(S3Error::malformed_xml());
-                    }
-                    return Ok(Some(name));
-                }
+                Event::Start(start) => return self.enter(&start).map(Some),
                 Event::End(_) if self.depth > 0 => {
                     self.depth -= 1;
                     return Ok(None);
@@ -70,27 +63,26 @@ impl<'a> XmlReader<'a> {
     /// MalformedXML if the element has children, is too long, or is not
     /// well-formed.
     pub fn text(&mut self, bytes_max: usize) -> Result<String> {
+        match self.text_until_child(bytes_max)? {
+            (text, None) => Ok(text),
+            (_, Some(_)) => Err(S3Error::malformed_xml()),
+        }
+    }
+
+    /// The text up to the next child, which is entered and named, or up to the end of the current element, which is left.
+    pub(super) fn text_until_child(&mut self, bytes_max: usize) -> Result<(String, Option<String>)> {
         let mut out = String::new();
         loop {
             match self.event()? {
                 Event::Text(text) => out.push_str(&text),
                 Event::CData(text) => out.push_str(&text),
-                Event::GeneralRef(reference) => {
-                    let c = match &*reference {
-                        "lt" => '<',
-                        "gt" => '>',
-                        "amp" => '&',
-                        "quot" => '"',
-                        "apos" => '\'',
-                        number => character(number).ok_or_else(S3Error::malformed_xml)?,
-                    };
-                    out.push(c);
-                }
+                Event::GeneralRef(reference) => out.push(entity(&reference)?),
                 Event::Comment(_) => {}
                 Event::End(_) if self.depth > 0 => {
                     self.depth -= 1;
-                    return Ok(out);
+                    return Ok((out, None));
                 }
+                Event::Start(start) => return Ok((out, Some(self.enter(&start)?))),
                 _ => return Err(S3Error::malformed_xml()),
             }
             if out.len() > bytes_max {
@@ -115,9 +107,29 @@ impl<'a> XmlReader<'a> {
         }
     }
 
+    fn enter(&mut self, start: &BytesStart<'_>) -> Result<String> {
+        self.depth += 1;
+        if self.depth > XML_DEPTH_MAX {
+            return Err(S3Error::malformed_xml());
+        }
+        Ok(start.local_name().into_inner().to_owned())
+    }
+
     fn event(&mut self) -> Result<Event<'a>> {
         self.reader.read_event().map_err(|_| S3Error::malformed_xml())
     }
+}
+
+/// What a reference without `&` and `;` stands for.
+fn entity(reference: &str) -> Result<char> {
+    Ok(match reference {
+        "lt" => '<',
+        "gt" => '>',
+        "amp" => '&',
+        "quot" => '"',
+        "apos" => '\'',
+        number => character(number).ok_or_else(S3Error::malformed_xml)?,
+    })
 }
 
 /// A character reference without `&` and `;`: `#10` or `#xA`. Unlike XML 1.0,

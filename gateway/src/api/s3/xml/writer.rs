@@ -24,6 +24,15 @@ impl Default for XmlWriter {
 }
 
 impl XmlWriter {
+    /// A whole document: its root in S3's namespace, and what `content` writes into that.
+    pub fn document(root: &str, content: impl FnOnce(&mut Self)) -> String {
+        let mut xml = Self::new();
+        xml.root(root);
+        content(&mut xml);
+        xml.close(root);
+        xml.finish()
+    }
+
     /// Starts with the XML declaration.
     pub fn new() -> Self {
         Self::with_capacity(512)

@@ -363,7 +363,7 @@ impl Call<'_> {
     }
 
     /// The caller as it is now, after its settings changed under a decision.
-    async fn caller_now(&self) -> Result<Caller> {
+    pub(crate) async fn caller_now(&self) -> Result<Caller> {
         match self.access_key {
             Some(access_key) => Ok(identify(self.shared, self.store, access_key).await?.caller()),
             None => Ok(Caller::anonymous()),

@@ -3,6 +3,7 @@
 use crate::api::s3::requests::ObjectRequest;
 use crate::api::s3::tagging::Tags;
 use crate::policy::Action;
+use ullage_model::namespace::lock::Retention;
 
 /// One action on one resource that an operation needs to be allowed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,6 +31,10 @@ pub(crate) struct RequestDetails {
     pub(crate) location: Option<String>,
     /// Tags that the request sets.
     pub(crate) tags: Vec<(String, String)>,
+    /// The retention that it sets.
+    pub(crate) retention: Option<Retention>,
+    /// The legal hold that it sets.
+    pub(crate) legal_hold: Option<bool>,
 }
 
 /// What an operation needs.
@@ -118,8 +123,6 @@ pub(crate) struct Stored<'a> {
     pub(crate) bucket: &'a str,
     /// As what.
     pub(crate) key: &'a str,
-    /// Whether it comes with an access control list.
-    pub(crate) has_acl: bool,
     /// The tags that it comes with.
     pub(crate) tags: Option<&'a Tags>,
     /// `bucket/key` of what it is a copy of.
@@ -127,13 +130,10 @@ pub(crate) struct Stored<'a> {
 }
 
 impl Stored<'_> {
-    /// All that it needs.
+    /// All that it needs but for its options; storing itself comes first.
     pub(crate) fn needs(self) -> Vec<Need> {
         let tags = self.tags.map(|tags| tags.0.clone()).unwrap_or_default();
         let mut actions = vec![Action::PutObject];
-        if self.has_acl {
-            actions.push(Action::PutObjectAcl);
-        }
         if !tags.is_empty() {
             actions.push(Action::PutObjectTagging);
         }

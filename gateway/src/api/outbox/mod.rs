@@ -1,0 +1,1 @@
+//! Work beside requests: notifications and replication.

@@ -1,0 +1,1 @@
+//! Work beside requests: access logs and inventories.

@@ -1,0 +1,1 @@
+//! Commands and questions of keys, and how objects are encrypted.

@@ -1,0 +1,1 @@
+//! Commands and questions of owners and access control lists.

@@ -1,0 +1,1 @@
+//! Commands and questions of accounts and their users, groups, roles and policies.

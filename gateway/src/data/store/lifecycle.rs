@@ -1,0 +1,1 @@
+//! Commands and questions of lifecycle rules.

@@ -1,0 +1,1 @@
+//! Samples of keys, and how objects are encrypted.

@@ -1,0 +1,1 @@
+//! Samples of owners and access control lists.

@@ -1,0 +1,1 @@
+//! Samples of accounts and their users, groups, roles and policies.

@@ -1,0 +1,1 @@
+//! Samples of notifications and replication.

@@ -1,0 +1,1 @@
+//! Samples of access logs and inventories.
