@@ -1,5 +1,9 @@
 //! Accounts and their users, groups, roles and policies.
 
+mod account_id;
+
+pub use account_id::AccountId;
+
 use crate::command::Reply;
 use crate::ids::SessionId;
 use crate::step::{Step, Stop};
