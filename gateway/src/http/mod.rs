@@ -11,6 +11,7 @@ use crate::api::admin::AdminApi;
 use crate::api::context::{ApiContext, Readiness, RootKeys, S3Place, StoreSlot};
 use crate::api::limits::LISTING_MEMORY;
 use crate::api::metrics::ServerMetrics;
+use crate::api::outbox;
 use crate::api::s3::pipeline::S3Api;
 use crate::api::s3::{Endpoint, SigningKeys};
 use crate::cluster::local_fats::LocalFats;
@@ -25,6 +26,7 @@ use prometheus::Registry;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
+use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use ullage_transport::public_tls::PublicTls;
 
@@ -113,6 +115,9 @@ pub fn run(
             clock: parts.clock,
             random: parts.random,
         });
+        // Work beside requests. It is dropped, wherever it is, when the listeners have ended.
+        let mut background = JoinSet::new();
+        background.spawn(outbox::work(&shared, &parts.registry)?);
         let s3 = Arc::new(S3Api::new(Arc::clone(&shared), Arc::clone(&metrics)));
         let admin = Arc::new(AdminApi::new(
             shared,
@@ -158,6 +163,7 @@ pub fn run(
             () = serving => {}
             () = beside => {}
         }
+        background.shutdown().await;
         Ok(())
     })
 }
