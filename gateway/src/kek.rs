@@ -30,6 +30,7 @@ const WRAP_CONTEXT: &str = "Ullage 2026 key-encryption key: wrapping v1";
 const DATA_KEY: &[u8] = b"data key";
 const SECRET: &[u8] = b"user secret";
 const OFFER: &[u8] = b"offer of a release";
+const TOKEN: &[u8] = b"session token";
 
 /// A key-encryption key.
 #[derive(Clone)]
@@ -153,6 +154,24 @@ impl Kek {
             bytes: sealed.clone(),
         };
         self.open(OFFER, bound_to, &sealed)
+    }
+
+    /// Seals a token that a client keeps, bound to whom it is for.
+    #[must_use]
+    pub fn seal_token(&self, bound_to: &[u8], token: &[u8], random: &dyn Randomness) -> Bytes {
+        self.seal(TOKEN, bound_to, token, random).bytes
+    }
+
+    /// The inverse of [`Kek::seal_token`].
+    ///
+    /// # Errors
+    /// When it was sealed under another KEK, for somebody else, or was changed.
+    pub fn open_token(&self, bound_to: &[u8], sealed: &[u8]) -> Result<Zeroizing<Vec<u8>>, Error> {
+        let sealed = WrappedKey {
+            kek: self.id,
+            bytes: Bytes::copy_from_slice(sealed),
+        };
+        self.open(TOKEN, bound_to, &sealed)
     }
 
     fn seal(&self, purpose: &[u8], bound_to: &[u8], plain: &[u8], random: &dyn Randomness) -> WrappedKey {
