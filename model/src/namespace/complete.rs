@@ -287,7 +287,7 @@ pub fn complete<R: Read>(step: &mut Step<'_, R>, complete: &CompleteUpload) -> R
         checksum: checksum.clone(),
         at,
     };
-    finish(step, &upload, at);
+    finish(step, &upload, at)?;
     Ok(Reply::Stored {
         version,
         name,
@@ -312,9 +312,9 @@ fn own<R: Read>(step: &mut Step<'_, R>, manifest: ManifestId, mut row: ManifestR
 }
 
 /// Keeps the upload's row as the memory of its completion at `at`. Metadata went with the version.
-fn finish<R: Read>(step: &mut Step<'_, R>, upload: &UploadRow, at: ClusterTime) {
+fn finish<R: Read>(step: &mut Step<'_, R>, upload: &UploadRow, at: ClusterTime) -> Result<(), Stop> {
     step.put(Column::Uploads, keys::upload(upload.upload), upload);
     let index = keys::completed_upload(at, upload.upload);
     step.put_bytes(Column::Uploads, index, Bytes::new());
-    upload::close(step, upload);
+    Ok(upload::close(step, upload)?)
 }

@@ -3,6 +3,7 @@
 
 use crate::command::{DeleteObject, Reply};
 use crate::ids::{BucketId, VersionId, VersionName};
+use crate::namespace::lifecycle::schedule;
 use crate::namespace::lock::{self, Removal};
 use crate::namespace::rows::{BucketRow, DeleteMarkerRow, LiveRow, VersionEntry, Versioning};
 use crate::namespace::successor::Target;
@@ -120,6 +121,10 @@ pub(crate) fn one_version<R: Read>(
         }
         (false, ..) => live.is_some(),
     };
+    schedule::version_removed(step, bucket, key, id)?;
+    if of.versioning != Versioning::Off && (was_live || live.is_none()) {
+        schedule::newest_uncovered(step, bucket, key)?;
+    }
     usage::change(step, bucket, |usage| {
         usage.objects = usage.objects.checked_sub(u64::from(live.is_some()))?;
         usage.objects = usage.objects.checked_add(u64::from(is_live))?;

@@ -9,8 +9,10 @@
 //! ```
 //!
 //! Nothing here looks at more than three rows of a key, however many versions it has; where no old ones are kept, at one.
+//! Lifecycle rules that keep a number of old versions add as many.
 
 use crate::ids::BucketId;
+use crate::namespace::lifecycle::schedule;
 use crate::namespace::rows::{
     BucketRow, BucketUsageRow, DeleteMarkerRow, LiveRow, NullRow, Quota, UploadRow, VersionEntry, VersionRow,
     Versioning,
@@ -90,6 +92,7 @@ impl<'a> Target<'a> {
             if self.versioning != Versioning::Off {
                 version::remove(step, self.bucket, self.key, replaced)?;
             }
+            schedule::version_removed(step, self.bucket, self.key, replaced.version())?;
             if let VersionEntry::Object(version) = replaced {
                 release::content(step, &version.content)?;
             }
@@ -141,6 +144,7 @@ impl Cleared<'_> {
         } = &self.target;
         let (bucket, is_first, bytes) = (*bucket, live.is_none(), row.bytes);
         step.put(Column::Live, keys::live(bucket, key), &LiveRow::from(&row));
+        schedule::version_added(step, bucket, key, &row)?;
         let (id, is_null, row) = (row.version, row.null, Box::new(row));
         let null_key = keys::null_version(bucket, key);
         if self.target.versioning == Versioning::Off {
@@ -151,6 +155,7 @@ impl Cleared<'_> {
             if is_null {
                 step.put(Column::Versions, null_key, &NullRow::At(id));
             }
+            schedule::versions_superseded(step, bucket, key)?;
         }
         let (before, after) = self.count(step, |usage| {
             usage.objects = usage.objects.checked_add(u64::from(is_first))?;
@@ -178,6 +183,7 @@ impl Cleared<'_> {
             let row_key = keys::null_version(*bucket, key);
             step.put(Column::Versions, row_key, &NullRow::At(row.version));
         }
+        schedule::versions_superseded(step, *bucket, key)?;
         self.no_longer_live(step, |usage| {
             usage.delete_markers = usage.delete_markers.checked_add(1)?;
             Some(())

@@ -6,6 +6,7 @@ use crate::fat;
 use crate::fat::cluster;
 use crate::ids::{BucketId, ReservationId, SessionId, UploadId};
 use crate::limits::{EXTENTS_PER_VERSION, PARTS_PER_UPLOAD};
+use crate::namespace::lifecycle::schedule;
 use crate::namespace::rows::{
     BucketRow, ChecksumAlgorithm, ChecksumKind, Etag, Metadata, PartRow, UploadRow, UploadState,
 };
@@ -71,6 +72,7 @@ pub fn create<R: Read>(step: &mut Step<'_, R>, new: &NewUpload<'_>) -> Result<Re
     step.put(Column::Uploads, keys::upload(upload), &row);
     let index = keys::upload_in_bucket(row.bucket, new.key, upload);
     step.put_bytes(Column::Uploads, index, Bytes::new());
+    schedule::upload_begun(step, &row)?;
     usage::change(step, row.bucket, |usage| {
         usage.uploads = usage.uploads.checked_add(1)?;
         Some(())
@@ -186,24 +188,31 @@ pub fn abort<R: Read>(
     authority::check_bucket(step, bucket)?;
     authority::check_actor(step, actor)?;
     let row = open(step, bucket, key, upload)?;
+    discard(step, &row)?;
+    Ok(Reply::Done)
+}
+
+/// Aborts an upload that is not completed, whoever asks.
+pub(crate) fn discard<R: Read>(step: &mut Step<'_, R>, row: &UploadRow) -> Result<(), StoreError> {
     if let UploadState::Completing { manifest } = row.state {
         fat::release::release_manifest(step, manifest);
     }
     step.delete(Column::Uploads, keys::upload(row.upload));
-    close(step, &row);
+    close(step, row)?;
     usage::change(step, row.bucket, |usage| {
         usage.uploads = usage.uploads.checked_sub(1)?;
         usage.part_bytes = usage.part_bytes.checked_sub(row.part_bytes)?;
         Some(())
     })?;
-    Ok(Reply::Done)
+    Ok(())
 }
 
 /// Takes an upload out of its bucket and releases its parts. Its own row and the bucket's usage are the caller's.
-pub(crate) fn close<R: Read>(step: &mut Step<'_, R>, row: &UploadRow) {
+pub(crate) fn close<R: Read>(step: &mut Step<'_, R>, row: &UploadRow) -> Result<(), StoreError> {
     let index = keys::upload_in_bucket(row.bucket, &row.key, row.upload);
     step.delete(Column::Uploads, index);
     fat::release::release_upload(step, row.upload);
+    schedule::upload_closed(step, row)
 }
 
 /// The upload as named: number, random part, bucket and key must all be those of one upload.

@@ -9,6 +9,7 @@
 use crate::command::{Conditions, EtagMatch, Seen};
 use crate::ids::{BucketId, VersionId, VersionName};
 use crate::namespace::keys::{self, VersionKey};
+use crate::namespace::lifecycle::schedule;
 use crate::namespace::rows::{LiveRow, NullRow, VersionEntry, VersionRow};
 use crate::rejection::{self, Rejection};
 use crate::step::{ReadRows, Step, Stop, decode_row};
@@ -166,6 +167,7 @@ pub fn put_back<R: Read>(
     key: &str,
     row: VersionRow,
 ) -> Result<(), StoreError> {
+    schedule::version_changed(step, bucket, key, &row)?;
     let is_last = row.null && matches!(null_row(step, bucket, key)?, Some(NullRow::Here(_)));
     let (id, row) = (row.version, Box::new(row));
     if is_last {

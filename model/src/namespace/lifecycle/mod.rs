@@ -1,5 +1,7 @@
 //! Lifecycle rules.
 
+pub(crate) mod schedule;
+
 use crate::command::Reply;
 use crate::ids::{BucketId, SessionId};
 use crate::step::{Step, Stop};
