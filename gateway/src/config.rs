@@ -97,6 +97,12 @@ pub struct GatewayConfig {
     /// Domain whose sub-domains are buckets (virtual-host style); none = path style only.
     #[serde(deserialize_with = "address::deserialize_domain")]
     pub domain: Option<String>,
+    /// Domain whose sub-domains are the websites of buckets; none = no websites are served.
+    #[serde(deserialize_with = "address::deserialize_domain")]
+    pub website_domain: Option<String>,
+    /// Seconds for which records of access logs are gathered before they are written to their buckets.
+    #[serde(deserialize_with = "units::seconds")]
+    pub access_log_interval_s: u64,
     /// Access key of the root user.
     pub root_access_key: Option<String>,
     /// Secret key of the root user.
@@ -139,6 +145,8 @@ impl Default for GatewayConfig {
             kek_file: None,
             region: "us-east-1".to_owned(),
             domain: None,
+            website_domain: None,
+            access_log_interval_s: 300,
             root_access_key: None,
             root_secret_key: None,
             inline_bytes: INLINE_BYTES_MAX,
@@ -176,6 +184,12 @@ impl GatewayConfig {
         if self.region.is_empty() {
             return Err(Error::Config("region is empty".to_owned()));
         }
+        self.check_website_domain()?;
+        if self.access_log_interval_s == 0 {
+            return Err(Error::Config(
+                "access_log_interval_s is 0: give 1 or more".to_owned(),
+            ));
+        }
         if self.root_access_key.is_some() != self.root_secret_key.is_some() {
             return Err(Error::Config(
                 "root_access_key and root_secret_key come together".to_owned(),
@@ -198,6 +212,19 @@ impl GatewayConfig {
             }
         }
         Ok(())
+    }
+
+    /// Every host below the domain of websites is a website, so none of S3's may be there.
+    fn check_website_domain(&self) -> Result<(), Error> {
+        let dotted = |domain: &str| format!(".{}", domain.trim_matches('.').to_ascii_lowercase());
+        match (&self.domain, &self.website_domain) {
+            (Some(s3), Some(websites)) if dotted(s3).ends_with(&dotted(websites)) => {
+                Err(Error::Config(format!(
+                    "website_domain = {websites} would hide the buckets of domain = {s3}: give websites a domain of their own"
+                )))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// TLS of the S3 listener with what its files hold; `None` where plain HTTP is meant.

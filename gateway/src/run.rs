@@ -88,6 +88,8 @@ pub fn run(
         let settings = ServerSettings {
             region: config.region.clone(),
             domains: config.domain.iter().cloned().collect(),
+            website_domain: config.website_domain.clone(),
+            access_log_interval: Duration::from_secs(config.access_log_interval_s),
             root,
             signature_v2: config.signature_v2,
             metrics_buckets: config.metrics_buckets,

@@ -41,6 +41,12 @@ pub struct Options {
     /// Domain for virtual-host style: BUCKET.DOMAIN.
     #[arg(long, value_name = "DOMAIN", env = "ULLAGE_DOMAIN")]
     domain: Option<String>,
+    /// Domain under which buckets are served as websites: BUCKET.DOMAIN.
+    #[arg(long, value_name = "DOMAIN", env = "ULLAGE_WEBSITE_DOMAIN")]
+    website_domain: Option<String>,
+    /// How long records of access logs are gathered before they are written to their buckets [default: 300s].
+    #[arg(long, value_name = "TIME", value_parser = parse_seconds, env = "ULLAGE_ACCESS_LOG_INTERVAL_S")]
+    access_log_interval_s: Option<u64>,
     /// Access key of the root user.
     #[arg(long, value_name = "KEY", env = "ULLAGE_ROOT_ACCESS_KEY")]
     root_access_key: Option<String>,

@@ -92,6 +92,8 @@ impl Services {
         let server_settings = ServerSettings {
             region: settings.region.clone(),
             domains: settings.domain.iter().cloned().collect(),
+            website_domain: settings.website_domain.clone(),
+            access_log_interval: Duration::from_secs(settings.access_log_interval_s),
             root: RootKeys {
                 access_key: layout.credentials.access_key.clone(),
                 secret_key: layout.credentials.secret_key.clone().into(),

@@ -74,6 +74,14 @@ pub struct Options {
     #[arg(long, value_name = "DOMAIN", value_parser = domain, env = "ULLAGE_DOMAIN")]
     #[serde(deserialize_with = "address::deserialize_domain")]
     domain: Option<String>,
+    /// Domain under which buckets are served as websites: BUCKET.DOMAIN.
+    #[arg(long, value_name = "DOMAIN", value_parser = domain, env = "ULLAGE_WEBSITE_DOMAIN")]
+    #[serde(deserialize_with = "address::deserialize_domain")]
+    website_domain: Option<String>,
+    /// How long records of access logs are gathered before they are written to their buckets [default: 300s].
+    #[arg(long, value_name = "TIME", value_parser = parse_seconds, env = "ULLAGE_ACCESS_LOG_INTERVAL_S")]
+    #[serde(deserialize_with = "units::seconds")]
+    access_log_interval_s: Option<u64>,
     /// Longest object kept in the FAT itself; 0 = none. May only lower the store's setting.
     #[arg(long, value_name = "SIZE", value_parser = parse_bytes, env = "ULLAGE_INLINE_BYTES")]
     #[serde(deserialize_with = "units::bytes")]
@@ -137,6 +145,10 @@ pub struct Settings {
     pub region: String,
     /// Domain for virtual-host style.
     pub domain: Option<String>,
+    /// Domain for websites.
+    pub website_domain: Option<String>,
+    /// Seconds for which records of access logs are gathered.
+    pub access_log_interval_s: u64,
     /// Longest inlined object, if said.
     pub inline_bytes: Option<u64>,
     /// Memory for uploads, if said.
@@ -194,6 +206,11 @@ impl Settings {
                 .unwrap_or(defaults.admin_listen),
             region: given.region.or(file.region).unwrap_or(defaults.region),
             domain: given.domain.or(file.domain),
+            website_domain: given.website_domain.or(file.website_domain),
+            access_log_interval_s: given
+                .access_log_interval_s
+                .or(file.access_log_interval_s)
+                .unwrap_or(defaults.access_log_interval_s),
             inline_bytes: given.inline_bytes.or(file.inline_bytes),
             upload_memory: given.upload_memory.or(file.upload_memory),
             restore_from: given.restore_from.or(file.restore_from),
@@ -280,6 +297,9 @@ impl Settings {
         let defaults = GatewayConfig::default();
         GatewayConfig {
             region: self.region.clone(),
+            domain: self.domain.clone(),
+            website_domain: self.website_domain.clone(),
+            access_log_interval_s: self.access_log_interval_s,
             inline_bytes: self.inline_bytes.unwrap_or(defaults.inline_bytes),
             upload_memory: self.upload_memory.unwrap_or(defaults.upload_memory),
             tls_cert_file: self.tls.0.clone(),

@@ -1,5 +1,6 @@
 //! What both APIs have in common: who answers the requests of a listener, and what of the gateway they use.
 
+use crate::api::reports::Reports;
 use crate::api::s3::io::answer_body::AnswerBody;
 use crate::api::s3::{Endpoint, SigningKeys};
 use crate::data::store::Store;
@@ -135,6 +136,9 @@ pub(crate) struct ApiContext {
     /// Whether the admin listener tells everybody what buckets hold.
     pub(crate) metrics_buckets: bool,
     pub(crate) endpoint: Endpoint,
+    /// The hosts that are websites of buckets.
+    pub(crate) websites: Endpoint,
+    pub(crate) reports: Reports,
     pub(crate) region: String,
     pub(crate) root: RootKeys,
     pub(crate) signing_keys: SigningKeys,

@@ -343,6 +343,13 @@ impl SettingsCache {
         }
     }
 
+    /// The bucket of this name as it was last looked up, however long ago: asks nobody, and is no ground to allow anything.
+    #[must_use]
+    pub fn bucket_last_seen(&self, name: &str) -> Option<Arc<Bucket>> {
+        let entries = self.buckets.0.read().unwrap_or_else(PoisonError::into_inner);
+        entries.by_name.get(name).map(|cached| Arc::clone(&cached.entry))
+    }
+
     /// Whether `row` is still the bucket of its name; the cache is fresh afterwards.
     ///
     /// # Errors

@@ -12,6 +12,7 @@ use crate::api::context::{ApiContext, Readiness, RootKeys, S3Place, StoreSlot};
 use crate::api::limits::LISTING_MEMORY;
 use crate::api::metrics::ServerMetrics;
 use crate::api::outbox;
+use crate::api::reports::{self, Reports};
 use crate::api::s3::pipeline::S3Api;
 use crate::api::s3::{Endpoint, SigningKeys};
 use crate::cluster::local_fats::LocalFats;
@@ -37,6 +38,10 @@ pub struct ServerSettings {
     pub region: String,
     /// Domains under which buckets are virtual hosts; none = path style only.
     pub domains: Vec<String>,
+    /// Domain under which buckets are websites, if any.
+    pub website_domain: Option<String>,
+    /// How long records of access logs are gathered before they are written.
+    pub access_log_interval: Duration,
     /// The root keys.
     pub root: RootKeys,
     /// Whether S3 takes Signature Version 2 beside Version 4.
@@ -103,6 +108,8 @@ pub fn run(
                 address: listeners.s3.local_addr().ok(),
             },
             endpoint: Endpoint::new(&settings.domains),
+            websites: Endpoint::new(&settings.website_domain),
+            reports: Reports::new(&parts.registry, settings.access_log_interval)?,
             metrics_buckets: settings.metrics_buckets,
             region: settings.region,
             root: settings.root,
@@ -118,6 +125,8 @@ pub fn run(
         // Work beside requests. It is dropped, wherever it is, when the listeners have ended.
         let mut background = JoinSet::new();
         background.spawn(outbox::work(&shared, &parts.registry)?);
+        let requests_ended = CancellationToken::new();
+        let reporting = reports::work(Arc::clone(&shared), requests_ended.clone());
         let s3 = Arc::new(S3Api::new(Arc::clone(&shared), Arc::clone(&metrics)));
         let admin = Arc::new(AdminApi::new(
             shared,
@@ -143,10 +152,12 @@ pub fn run(
         let serving = async {
             let s3 = async {
                 listener::serve(listeners.s3, s3, connections.0, manner).await;
+                requests_ended.cancel();
                 last.closing.cancel();
             };
             tokio::join!(
                 s3,
+                reporting,
                 listener::serve(listeners.admin, admin, connections.1, admin_manner)
             );
         };

@@ -186,6 +186,8 @@ impl Gateway {
         let mut settings = ServerSettings {
             region: REGION.to_owned(),
             domains: vec!["s3.test".to_owned()],
+            website_domain: Some("web.test".to_owned()),
+            access_log_interval: Duration::from_millis(100),
             root: RootKeys {
                 access_key: ACCESS_KEY.to_owned(),
                 secret_key: SECRET_KEY.to_owned().into(),

@@ -32,6 +32,11 @@ impl Endpoint {
         }
     }
 
+    /// Whether a request is for one of its virtual hosts.
+    pub(crate) fn is_host_of(&self, parts: &request::Parts) -> bool {
+        !self.domains.is_empty() && host(parts).is_ok_and(|host| self.bucket_of_host(host).is_some())
+    }
+
     /// The bucket that a Host header names, `None` for path style.
     fn bucket_of_host(&self, host: &str) -> Option<String> {
         if self.domains.is_empty() {

@@ -38,7 +38,7 @@ pub mod md5;
 pub mod metadata;
 pub mod names;
 pub(crate) mod operations;
-mod percent;
+pub(crate) mod percent;
 pub(crate) mod pipeline;
 pub mod range;
 pub mod refusal;
@@ -50,7 +50,8 @@ pub mod sigv4;
 pub mod tagging;
 pub mod token;
 pub mod versioning;
-mod xml;
+pub(crate) mod website;
+pub(crate) mod xml;
 
 pub(crate) use accepted::{reads_header, reads_parameter};
 pub use answer::{Reply, RequestIds};
