@@ -96,7 +96,6 @@ impl UploadPartCopy {
         let stored = Stored {
             bucket: &self.upload.bucket,
             key: &self.upload.key,
-            has_acl: false,
             tags: None,
             copy_source: Some(self.source.name()),
         };
