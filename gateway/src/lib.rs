@@ -16,6 +16,7 @@ pub mod metrics;
 pub mod policy;
 pub mod proxies;
 mod run;
+pub mod select;
 pub mod time;
 
 pub use run::{Connected, Environment, connect, run};

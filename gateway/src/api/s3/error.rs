@@ -151,6 +151,7 @@ impl ErrorCode {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct S3Error {
     code: ErrorCode,
+    name: Option<&'static str>,
     message: Cow<'static, str>,
     details: Vec<(&'static str, String)>,
     headers: Vec<(&'static str, String)>,
@@ -164,6 +165,7 @@ impl From<ErrorCode> for S3Error {
     fn from(code: ErrorCode) -> Self {
         Self {
             code,
+            name: None,
             message: Cow::Borrowed(code.default_message()),
             details: Vec::new(),
             headers: Vec::new(),
@@ -177,6 +179,7 @@ impl S3Error {
     pub fn new(code: ErrorCode, message: impl Into<Cow<'static, str>>) -> Self {
         Self {
             code,
+            name: None,
             message: message.into(),
             details: Vec::new(),
             headers: Vec::new(),
@@ -251,6 +254,18 @@ impl S3Error {
         self
     }
 
+    /// Answers with this name in place of the code's: for S3 Select, which has a list of codes of its own.
+    #[must_use]
+    pub fn named(mut self, name: &'static str) -> Self {
+        self.name = Some(name);
+        self
+    }
+
+    /// The code as it stands in the answer.
+    pub fn name(&self) -> &'static str {
+        self.name.unwrap_or(self.code.as_str())
+    }
+
     /// Says why the request was refused, where the code alone does not: for metrics, not for the client.
     #[must_use]
     pub fn because(mut self, cause: Refusal) -> Self {
@@ -296,7 +311,7 @@ impl S3Error {
     pub fn to_xml(&self, resource: &str, request_id: &str, host_id: &str) -> String {
         let mut xml = XmlWriter::new();
         xml.open("Error");
-        xml.text("Code", self.code.as_str());
+        xml.text("Code", self.name());
         xml.text("Message", &self.message);
         for (element, value) in &self.details {
             xml.text(element, value);
@@ -311,7 +326,7 @@ impl S3Error {
 
 impl fmt::Display for S3Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.code.as_str(), self.message)
+        write!(f, "{}: {}", self.name(), self.message)
     }
 }
 

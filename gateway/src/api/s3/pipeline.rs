@@ -19,8 +19,8 @@ use crate::data::store::Store;
 use crate::memory::Budget;
 use crate::proxies::Peer;
 use crate::time::UnixMs;
-use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use futures::{FutureExt as _, StreamExt as _};
 use http::request::Parts;
 use http::{Method, Request, Response, header};
 use hyper::body::Incoming;
@@ -201,6 +201,12 @@ impl S3Api {
                 self.metrics.sent.inc_by(response.body().len() as u64);
                 response.map(AnswerBody::whole)
             }
+            Answer::Events(reply, events) => {
+                let sent = self.metrics.sent.clone();
+                let events = events.inspect(move |event| sent.inc_by(event.len() as u64));
+                let body = AnswerBody::Streamed(events.map(Ok).boxed());
+                reply.into_http(method, ids).map(|_| body)
+            }
             Answer::Object {
                 reply,
                 first,
@@ -260,7 +266,7 @@ impl S3Api {
         let in_flight = InFlight::new(&self.metrics);
         let rest = async move {
             let (answer, _) = work.await;
-            let (Answer::Whole(reply) | Answer::Object { reply, .. }) = answer;
+            let (Answer::Whole(reply) | Answer::Events(reply, _) | Answer::Object { reply, .. }) = answer;
             self.metrics
                 .answered(progress.asked(), reply.status, started.elapsed());
             let rest = reply.into_late_rest();

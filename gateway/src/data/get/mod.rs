@@ -94,8 +94,8 @@ pub struct FoundVersion {
     pub part: Option<LocatedPart>,
 }
 
-/// A version that was looked up, and what is needed to read its bytes.
-#[derive(Debug)]
+/// A version that was looked up, and what is needed to read its bytes. Clones are one registered read.
+#[derive(Clone, Debug)]
 pub struct Object {
     /// The version.
     pub version: VersionRow,
@@ -110,16 +110,16 @@ pub struct Object {
 }
 
 /// A read registered with a session.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Reading {
     session: Arc<Session>,
-    reader: Reader,
+    reader: Arc<Reader>,
 }
 
 impl Reading {
     async fn begin(engine: &Engine) -> Result<Self, Error> {
         let session = engine.keeper.live_session().await?;
-        let reader = session.enter_read();
+        let reader = Arc::new(session.enter_read());
         Ok(Self { session, reader })
     }
 

@@ -24,6 +24,7 @@ use crate::error::Error;
 use crate::memory::{Budget, Reservation};
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use futures::stream::BoxStream;
 use std::sync::{Arc, OnceLock};
 use tracing::info;
 use ullage_model::ids::UserId;
@@ -111,6 +112,8 @@ impl From<Reply> for Answer {
 pub(crate) enum Answer {
     /// A complete answer.
     Whole(Reply),
+    /// A head, and the messages of an event stream behind it.
+    Events(Reply, BoxStream<'static, Bytes>),
     /// A head, and an object's bytes behind it.
     Object {
         /// The head.

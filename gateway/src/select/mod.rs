@@ -1,0 +1,1 @@
+//! S3 Select, as pure code.
