@@ -147,6 +147,10 @@ pub(crate) struct ApiContext {
     pub(crate) answer_patience: Duration,
     /// Memory for listings.
     pub(crate) listings: Budget,
+    /// Memory for the statements and records of selects, and thereby how many run.
+    pub(crate) selects: Budget,
+    /// Memory for the Parquet pages of selects.
+    pub(crate) select_pages: Arc<Budget>,
     pub(crate) store: StoreSlot,
     pub(crate) ready: Readiness,
     pub(crate) clock: Arc<dyn Clock>,

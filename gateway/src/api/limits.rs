@@ -14,6 +14,12 @@ pub const DOCUMENT_MEMORY: u64 = 64 * 1024 * 1024;
 pub const ANONYMOUS_MEMORY: u64 = 16 * 1024 * 1024;
 /// Memory for listings while they are made and taken by their clients, in bytes.
 pub const LISTING_MEMORY: u64 = 128 * 1024 * 1024;
+/// What one select is admitted with, in bytes: for the largest statement, record and result of `select/limits.rs`.
+pub const SELECT_BYTES: u64 = 48 * 1024 * 1024;
+/// Memory for the selects that run at once, each on a thread, in bytes.
+pub const SELECT_MEMORY: u64 = 8 * SELECT_BYTES;
+/// Memory for the Parquet footers and pages of all selects, in bytes.
+pub const SELECT_PAGE_MEMORY: u64 = 256 * 1024 * 1024;
 /// Bytes of a listed object's elements at most, with the longest key percent-encoded; and of a bucket's.
 pub const LISTED_BYTES: (u64, u64) = (4 * 1024, 256);
 /// How long an answer may take until its head is sent, and whitespace each time this has passed again, where S3 does so

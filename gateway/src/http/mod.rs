@@ -9,7 +9,7 @@ pub(crate) mod listener;
 
 use crate::api::admin::AdminApi;
 use crate::api::context::{ApiContext, Readiness, RootKeys, S3Place, StoreSlot};
-use crate::api::limits::LISTING_MEMORY;
+use crate::api::limits::{LISTING_MEMORY, SELECT_MEMORY, SELECT_PAGE_MEMORY};
 use crate::api::metrics::ServerMetrics;
 use crate::api::outbox;
 use crate::api::reports::{self, Reports};
@@ -117,6 +117,8 @@ pub fn run(
             signature_v2: settings.signature_v2,
             answer_patience: settings.answer_patience,
             listings: Budget::new(LISTING_MEMORY, "memory for listings is used up"),
+            selects: Budget::new(SELECT_MEMORY, "too many selects are running"),
+            select_pages: Arc::new(Budget::new(SELECT_PAGE_MEMORY, "memory for Parquet is used up")),
             store: parts.store,
             ready: parts.ready,
             clock: parts.clock,
