@@ -1,4 +1,4 @@
-//! S3's actions, what kind of resource each acts on, and patterns of them.
+//! Actions of S3 and of other services, what kind of resource each acts on, and patterns of them.
 
 use super::pattern::glob_ignoring_case;
 use super::{PolicyError, Result};
@@ -12,6 +12,15 @@ pub(super) enum Level {
     Bucket,
     /// An object.
     Object,
+}
+
+/// What is asked for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Act<'a> {
+    /// An action of S3.
+    S3(Action),
+    /// One of another service, by its whole name: `iam:CreateUser`.
+    Other(&'a str),
 }
 
 macro_rules! actions {
@@ -154,11 +163,24 @@ actions! {
     ReplicateDelete Object;
     ReplicateTags Object;
     ObjectOwnerOverrideToBucketOwner Object;
+
+    // From format level 6 on.
+    RenameObject Object;
+    UpdateObjectEncryption Object;
+    InitiateReplication Object;
+    TagResource Bucket;
+    UntagResource Bucket;
+    ListTagsForResource Bucket;
 }
 
-/// Actions by a pattern of a policy, found once when the policy is read: a bit for each.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Actions(u128);
+/// Actions by a pattern of a policy.
+#[derive(Clone, Debug)]
+pub(super) struct Actions {
+    /// Those of S3, found once when the policy is read: a bit for each.
+    of_s3: u128,
+    /// The pattern, if actions of other services may fit it.
+    of_others: Option<String>,
+}
 
 const _: () = assert!(Action::ALL.len() <= u128::BITS as usize);
 
@@ -168,30 +190,67 @@ impl Actions {
     /// # Errors
     /// For other services, and for what fits no action.
     pub(super) fn parse(text: &str) -> Result<Self> {
-        let pattern = match text.split_once(':') {
-            _ if text == "*" => text,
-            Some((service, name)) if service.eq_ignore_ascii_case("s3") => name,
-            _ => return Err(invalid(text, "it is not one of the service s3")),
-        };
-        let fits = |action: &&Action| glob_ignoring_case(pattern, action.as_str());
-        let found = Action::ALL.iter().filter(fits);
-        match found.fold(0, |bits, action| bits | action.bit()) {
-            0 => Err(invalid(text, "there is no such action")),
-            bits => Ok(Self(bits)),
+        let actions = Self::parse_any(text)?;
+        match (actions.of_s3, &actions.of_others) {
+            (0, Some(_)) => Err(invalid(text, "it is not one of the service s3")),
+            (0, None) => Err(invalid(text, "there is no such action")),
+            _ => Ok(actions),
         }
     }
 
-    pub(super) fn contain(self, action: Action) -> bool {
-        self.0 & action.bit() != 0
+    /// The same as IAM reads it: of any service, whether there is such an action or not.
+    ///
+    /// # Errors
+    /// For what names no service.
+    pub(super) fn parse_any(text: &str) -> Result<Self> {
+        let bits = |pattern: &str| {
+            let found = Action::ALL
+                .iter()
+                .filter(|action| glob_ignoring_case(pattern, action.as_str()));
+            found.fold(0, |bits, action| bits | action.bit())
+        };
+        let is_service =
+            |name: &str| !name.is_empty() && name.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'-');
+        let (of_s3, of_others) = match text.split_once(':') {
+            _ if text == "*" => (bits(text), Some(text.to_owned())),
+            Some((service, name)) if service.eq_ignore_ascii_case("s3") => (bits(name), None),
+            Some((service, name)) if is_service(service) && !name.is_empty() => (0, Some(text.to_owned())),
+            _ => {
+                return Err(invalid(
+                    text,
+                    "it must be a service and a name, such as s3:GetObject",
+                ));
+            }
+        };
+        Ok(Self { of_s3, of_others })
+    }
+
+    pub(super) fn contain(&self, action: Action) -> bool {
+        self.of_s3 & action.bit() != 0
+    }
+
+    pub(super) fn cover(&self, asked: Act<'_>) -> bool {
+        match asked {
+            Act::S3(action) => self.contain(action),
+            Act::Other(name) => self
+                .of_others
+                .as_ref()
+                .is_some_and(|pattern| glob_ignoring_case(pattern, name)),
+        }
+    }
+
+    /// Whether releases before format level 6 know none of them.
+    pub(super) fn are_of_level_6(&self) -> bool {
+        self.of_s3 & (Action::RenameObject.bit() - 1) == 0
     }
 
     /// Whether conditions may ask for tags of objects with any of them.
-    pub(super) fn know_object_tags(self) -> bool {
+    pub(super) fn know_object_tags(&self) -> bool {
         let mut all = Action::ALL.iter().filter(|action| self.contain(**action));
         all.any(|action| action.knows_object_tags())
     }
 
-    pub(super) fn levels(self) -> impl Iterator<Item = Level> {
+    pub(super) fn levels(&self) -> impl Iterator<Item = Level> {
         let all = Action::ALL.iter().copied();
         all.filter(move |action| self.contain(*action)).map(Action::level)
     }

@@ -4,7 +4,7 @@ use super::json::Json;
 use super::key::{ConditionKey, Fact, Facts, Kind};
 use super::pattern::{Pattern, Syntax};
 use super::value::{self, Network};
-use super::{PolicyError, Result};
+use super::{NamedFacts, PolicyError, Principal, Result};
 
 /// One key under one operator.
 #[derive(Clone, Debug)]
@@ -129,6 +129,7 @@ impl Operator {
     /// Whether it compares values of this kind: what never could fit is an error of whoever wrote the policy.
     fn suits(self, kind: Kind) -> bool {
         match self.family {
+            _ if kind == Kind::Any => true,
             Family::Null => true,
             Family::Text | Family::TextIgnoringCase | Family::TextLike => kind != Kind::Address,
             Family::Number(_) => matches!(kind, Kind::Number | Kind::Epoch | Kind::Text | Kind::Set),
@@ -284,6 +285,19 @@ fn arn_pattern(text: &str, variables: bool) -> Result<Option<[Pattern; 6]>> {
 }
 
 impl Condition {
+    /// Its key, and those of the variables in its values.
+    pub(super) fn keys(&self) -> impl Iterator<Item = &ConditionKey> {
+        let patterns: &[Pattern] = match &self.test {
+            Test::Compare { values, .. } => match values {
+                Values::Texts(patterns) | Values::TextsIgnoringCase(patterns) => patterns,
+                Values::Arns(arns) => arns.as_flattened(),
+                _ => &[],
+            },
+            Test::Absent(_) => &[],
+        };
+        std::iter::once(&self.key).chain(patterns.iter().flat_map(Pattern::keys))
+    }
+
     /// Whether it asks for tags of the object that a request is about.
     pub(super) fn asks_for_object_tags(&self) -> bool {
         matches!(self.key, ConditionKey::ExistingObjectTag(_))
@@ -322,13 +336,29 @@ impl Condition {
         if self.if_exists || self.quantifier == Quantifier::All {
             return false;
         }
-        match (values, &self.key) {
-            (Values::Networks(networks), _) => !networks.iter().any(Network::is_broad),
-            (Values::Texts(patterns), ConditionKey::Userid | ConditionKey::Username) => {
-                patterns.iter().all(Pattern::is_fixed)
-            }
-            (Values::Texts(patterns), ConditionKey::PrincipalArn) => patterns.iter().all(Pattern::is_fixed),
-            (Values::Arns(arns), _) => arns.iter().flatten().all(Pattern::is_fixed),
+        let names_callers = matches!(
+            self.key,
+            ConditionKey::SourceIp
+                | ConditionKey::Userid
+                | ConditionKey::Username
+                | ConditionKey::PrincipalArn
+                | ConditionKey::PrincipalAccount
+                | ConditionKey::PrincipalOrgId
+                | ConditionKey::SourceArn
+                | ConditionKey::SourceAccount
+                | ConditionKey::SourceVpc
+                | ConditionKey::SourceVpce
+                | ConditionKey::AccessPointArn
+                | ConditionKey::AccessPointAccount
+        );
+        // The account of callers without credentials is the fixed text "anonymous".
+        if !names_callers || self.holds(&NamedFacts::new(Principal::Anonymous)) == Some(true) {
+            return false;
+        }
+        match values {
+            Values::Networks(networks) => !networks.iter().any(Network::is_broad),
+            Values::Texts(patterns) => patterns.iter().all(Pattern::is_fixed),
+            Values::Arns(arns) => arns.iter().flatten().all(Pattern::is_fixed),
             _ => false,
         }
     }

@@ -1,29 +1,47 @@
 //! Policy documents: how they are read, and what a statement is about. What is not understood is refused, never
 //! passed over.
 
-use super::action::{Actions, Level};
+use super::action::{Act, Actions, Level};
 use super::condition::{self, Condition};
 use super::evaluate::Ask;
 use super::json::Json;
+use super::key::{self, ConditionKey};
 use super::pattern::{Pattern, Syntax};
-use super::principal::Principals;
-use super::{BUCKET_POLICY_BYTES_MAX, PolicyError, Result, STATEMENTS_MAX, USER_POLICY_BYTES_MAX};
+use super::principal::{Member, Named, Principal, Reach};
+use super::value::arn_parts;
+use super::{
+    BUCKET_POLICY_BYTES_MAX, IAM_POLICY_BYTES_MAX, PolicyError, Result, STATEMENTS_MAX, USER_POLICY_BYTES_MAX,
+};
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
+use ullage_model::namespace::identity::AccountId;
 
 /// Whose a policy is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PolicyKind<'a> {
     /// Of the bucket of this name: says whom it is about, and is about this bucket only.
     Bucket(&'a str),
-    /// Of a user: is about that user.
+    /// Of a user, given through the admin API: is about that user, and grants nothing outside of S3.
     User,
+    /// Of a user, a group, a role or a session, given through IAM or STS: is about whoever has it, in any service.
+    Identity,
+    /// Of a role: says who may assume it.
+    Trust,
+}
+
+impl PolicyKind<'_> {
+    /// Whether it may name only what S3 has. IAM takes the actions, resources and keys of services that it does not know.
+    fn is_of_s3(self) -> bool {
+        matches!(self, Self::Bucket(_) | Self::User)
+    }
 }
 
 /// A policy, read once.
 #[derive(Clone, Debug)]
 pub struct Policy {
     pub(super) statements: Vec<Statement>,
+    pub(super) grants_s3_only: bool,
+    pub(super) is_trust: bool,
 }
 
 /// One statement.
@@ -47,8 +65,27 @@ pub(super) enum Effect {
 pub(super) enum Whom {
     /// Whoever has the policy.
     Holder,
-    These(Principals),
-    AllBut(Principals),
+    These(Vec<Named>),
+    AllBut(Vec<Named>),
+}
+
+impl Whom {
+    fn named(&self) -> &[Named] {
+        match self {
+            Self::Holder => &[],
+            Self::These(named) | Self::AllBut(named) => named,
+        }
+    }
+
+    /// How closely it names `who`, in a policy of the account `own`. In `NotPrincipal` an account stands for its root alone.
+    pub(super) fn reach(&self, who: &Principal<'_>, own: AccountId) -> Reach {
+        let named = self.named().iter().map(|named| named.reach(who, own));
+        match (self, named.max().unwrap_or_default()) {
+            (Self::These(_), reach) => reach,
+            (Self::AllBut(_), Reach::Role | Reach::Caller) => Reach::None,
+            (Self::AllBut(_) | Self::Holder, _) => Reach::Caller,
+        }
+    }
 }
 
 /// Any of these, or for `Not…` none of them.
@@ -64,7 +101,7 @@ impl<T> Which<T> {
     }
 }
 
-/// `Resource`: everything, or a pattern of `bucket` or `bucket/key`.
+/// `Resource`: everything, a pattern of `bucket` or `bucket/key`, or one of whole ARNs.
 #[derive(Clone, Debug)]
 struct Resource {
     pattern: Pattern,
@@ -77,6 +114,10 @@ enum Levels {
     Buckets,
     Objects,
     Both,
+    /// Whatever there is, in any service.
+    Everything,
+    /// What has an ARN that fits.
+    Arns,
 }
 
 impl Policy {
@@ -88,6 +129,7 @@ impl Policy {
         let bytes_max = match kind {
             PolicyKind::Bucket(_) => BUCKET_POLICY_BYTES_MAX,
             PolicyKind::User => USER_POLICY_BYTES_MAX,
+            PolicyKind::Identity | PolicyKind::Trust => IAM_POLICY_BYTES_MAX,
         };
         if text.len() > bytes_max {
             return Err(PolicyError::new(format!(
@@ -118,6 +160,8 @@ impl Policy {
             .map(|value| Statement::parse(value, kind, variables));
         Ok(Self {
             statements: statements.collect::<Result<_>>()?,
+            grants_s3_only: kind.is_of_s3(),
+            is_trust: kind == PolicyKind::Trust,
         })
     }
 
@@ -141,11 +185,9 @@ impl Policy {
     }
 
     fn simple(effect: Effect, actions: &[&str]) -> Self {
-        let everything = Resource {
-            pattern: Pattern::everything(),
-            levels: Levels::Both,
-        };
         Self {
+            grants_s3_only: true,
+            is_trust: false,
             statements: vec![Statement {
                 effect,
                 principals: Whom::Holder,
@@ -156,24 +198,47 @@ impl Policy {
                         .filter_map(|text| Actions::parse(text).ok())
                         .collect(),
                 },
-                resources: Which {
-                    negated: false,
-                    entries: vec![everything],
-                },
+                resources: Resource::everything(),
                 conditions: Vec::new(),
             }],
         }
     }
 
-    /// Names of the users whom it names as principals.
-    pub fn users_named(&self) -> impl Iterator<Item = &str> + '_ {
-        self.statements
-            .iter()
-            .filter_map(|statement| match &statement.principals {
-                Whom::Holder => None,
-                Whom::These(principals) | Whom::AllBut(principals) => Some(principals.users()),
-            })
-            .flatten()
+    /// The accounts, users, roles and sessions that it names as principals, each with its account if the ARN has one.
+    pub fn members_named(&self) -> impl Iterator<Item = (Option<AccountId>, &Member)> {
+        let named = self.statements.iter().flat_map(|it| it.principals.named());
+        named.filter_map(|named| match named {
+            Named::Member(account, member) => Some((*account, member)),
+            _ => None,
+        })
+    }
+
+    /// Puts each principal into the account that `meant` makes of what its ARN says.
+    pub fn resolve_accounts(&mut self, meant: impl Fn(Option<AccountId>) -> AccountId) {
+        for statement in &mut self.statements {
+            if let Whom::These(all) | Whom::AllBut(all) = &mut statement.principals {
+                for named in all {
+                    if let Named::Member(account, _) = named {
+                        *account = Some(meant(*account));
+                    }
+                }
+            }
+        }
+    }
+
+    /// Whether it says something that releases before format level 6 cannot read: their gateways would deny everything.
+    pub fn is_of_level_6(&self) -> bool {
+        let is_older = |named: &Named| {
+            matches!(
+                named,
+                Named::Everybody | Named::Canonical(_) | Named::Member(_, Member::Root | Member::User(_))
+            )
+        };
+        self.statements.iter().any(|statement| {
+            statement.keys().any(ConditionKey::is_of_level_6)
+                || statement.actions.entries.iter().any(Actions::are_of_level_6)
+                || !statement.principals.named().iter().all(is_older)
+        })
     }
 }
 
@@ -221,12 +286,24 @@ impl Statement {
                 "Sid" => value.text(name).map(|_| false)?,
                 "Effect" => effect.replace(self::effect(value.text(name)?)?).is_some(),
                 "Principal" => principals
-                    .replace(Whom::These(Principals::parse(value, name)?))
+                    .replace(Whom::These(Named::parse_all(value, name)?))
                     .is_some(),
                 "NotPrincipal" => principals
-                    .replace(Whom::AllBut(Principals::parse(value, name)?))
+                    .replace(Whom::AllBut(Named::parse_all(value, name)?))
                     .is_some(),
-                "Action" | "NotAction" => actions.replace(which(name, value, Actions::parse)?).is_some(),
+                "Action" | "NotAction" => {
+                    let read = if kind.is_of_s3() {
+                        Actions::parse
+                    } else {
+                        Actions::parse_any
+                    };
+                    actions.replace(which(name, value, read)?).is_some()
+                }
+                "Resource" | "NotResource" if kind == PolicyKind::Trust => {
+                    return Err(PolicyError::new(
+                        "A trust policy must not have a Resource: it is about its role.",
+                    ));
+                }
                 "Resource" | "NotResource" => {
                     let read = |text: &str| Resource::parse(text, kind, variables);
                     resources.replace(which(name, value, read)?).is_some()
@@ -248,17 +325,20 @@ impl Statement {
         let statement = Self {
             effect: effect.ok_or_else(|| missing("Effect"))?,
             principals: match (kind, principals) {
-                (PolicyKind::Bucket(_), Some(principals)) => principals,
-                (PolicyKind::Bucket(_), None) => return Err(missing("Principal")),
-                (PolicyKind::User, None) => Whom::Holder,
-                (PolicyKind::User, Some(_)) => {
+                (PolicyKind::Bucket(_) | PolicyKind::Trust, Some(principals)) => principals,
+                (PolicyKind::Bucket(_) | PolicyKind::Trust, None) => return Err(missing("Principal")),
+                (PolicyKind::User | PolicyKind::Identity, None) => Whom::Holder,
+                (PolicyKind::User | PolicyKind::Identity, Some(_)) => {
                     return Err(PolicyError::new(
                         "The policy of a user must not have a Principal: it is about that user.",
                     ));
                 }
             },
             actions: actions.ok_or_else(|| missing("Action"))?,
-            resources: resources.ok_or_else(|| missing("Resource"))?,
+            resources: match kind {
+                PolicyKind::Trust => Resource::everything(),
+                _ => resources.ok_or_else(|| missing("Resource"))?,
+            },
             conditions,
         };
         statement.check(kind)?;
@@ -272,6 +352,12 @@ impl Statement {
                 "NotPrincipal needs the Effect Deny: with Allow it would let in everybody else, anonymous \
                  callers too.",
             ));
+        }
+        if !kind.is_of_s3() {
+            return Ok(());
+        }
+        if let Some(unknown) = self.keys().find(|key| matches!(key, ConditionKey::Other(_))) {
+            return Err(key::invalid(unknown.name()));
         }
         let by_tags = self.conditions.iter().any(Condition::asks_for_object_tags);
         let knows_tags = |actions: &Actions| actions.know_object_tags();
@@ -303,18 +389,19 @@ impl Statement {
         Ok(())
     }
 
-    /// Whether it is about this, conditions included; `None` if that is not known yet.
+    /// All keys of its conditions and variables.
+    fn keys(&self) -> impl Iterator<Item = &ConditionKey> {
+        let of_resources = self.resources.entries.iter().flat_map(|it| it.pattern.keys());
+        self.conditions
+            .iter()
+            .flat_map(Condition::keys)
+            .chain(of_resources)
+    }
+
+    /// Whether it is about this action and resource, conditions included; `None` if that is not known yet.
     pub(super) fn is_about(&self, ask: &Ask<'_>) -> Option<bool> {
-        let whom = match &self.principals {
-            Whom::Holder => true,
-            Whom::These(principals) => principals.include(ask.principal, self.effect == Effect::Deny),
-            Whom::AllBut(principals) => !principals.name(ask.principal),
-        };
-        let is_about = whom
-            && self.actions.contains(|actions| actions.contain(ask.action))
-            && self
-                .resources
-                .contains(|resource| resource.pattern.matches(ask.resource, ask.facts));
+        let is_about = self.actions.contains(|actions| actions.cover(ask.action))
+            && self.resources.contains(|resource| resource.covers(ask));
         let mut known = true;
         for condition in self.conditions.iter().filter(|_| is_about) {
             match condition.holds(ask.facts) {
@@ -344,22 +431,39 @@ fn which<T>(name: &str, value: &Json, read: impl Fn(&str) -> Result<T>) -> Resul
 }
 
 impl Resource {
-    /// Reads `*` or `arn:aws:s3:::bucket/key`, with wildcards behind the last colon.
+    fn everything() -> Which<Self> {
+        let (pattern, levels) = (Pattern::everything(), Levels::Everything);
+        Which {
+            negated: false,
+            entries: vec![Self { pattern, levels }],
+        }
+    }
+
+    fn covers(&self, ask: &Ask<'_>) -> bool {
+        match (self.levels, ask.action) {
+            (Levels::Everything, _) => true,
+            (Levels::Arns, Act::S3(_)) => self
+                .pattern
+                .matches(&format!("arn:aws:s3:::{}", ask.resource), ask.facts),
+            (Levels::Arns, _) | (_, Act::S3(_)) => self.pattern.matches(ask.resource, ask.facts),
+            (_, Act::Other(_)) => false,
+        }
+    }
+
+    /// Reads `*` or `arn:aws:s3:::bucket/key`, with wildcards behind the last colon; in a policy of IAM, any ARN.
     fn parse(text: &str, kind: PolicyKind<'_>, variables: bool) -> Result<Self> {
         let invalid = |why: &str| PolicyError::new(format!("Policy has invalid resource {text:?}: {why}."));
-        let named = if text == "*" {
-            text
-        } else {
-            let rest = text.strip_prefix("arn:aws");
-            let rest = rest.and_then(|rest| rest.split_once(':'));
-            rest.filter(|(partition, _)| matches!(*partition, "" | "-cn" | "-us-gov"))
-                .and_then(|(_, rest)| rest.strip_prefix("s3:::"))
-                .filter(|rest| !rest.is_empty())
-                .ok_or_else(|| invalid("it is not an ARN of a bucket or of objects"))?
-        };
         let syntax = Syntax {
             wildcards: true,
             variables,
+        };
+        let whole = |levels| Pattern::parse(text, syntax).map(|pattern| Self { pattern, levels });
+        let named = match arn_parts(text) {
+            _ if text == "*" => return whole(Levels::Everything),
+            Some([_, "aws" | "aws-cn" | "aws-us-gov", "s3", "", "", named]) if !named.is_empty() => named,
+            _ if kind.is_of_s3() => return Err(invalid("it is not an ARN of a bucket or of objects")),
+            _ if text.starts_with("arn:") => return whole(Levels::Arns),
+            _ => return Err(invalid("it is neither an ARN nor *")),
         };
         let pattern = Pattern::parse(named, syntax)?;
         let special = |character: char| matches!(character, '*' | '?' | '$');

@@ -1,10 +1,13 @@
-//! Amazon's evaluation order ("Policy evaluation logic", one account): an explicit deny anywhere wins, else an allow
-//! anywhere, else no.
+//! Amazon's order of evaluation (IAM user guide, "Policy evaluation logic"). An explicit deny anywhere wins. Within an account
+//! an allow of the caller's or of the resource's is enough; across accounts, and for a role's trust, both sides must allow.
 
-use super::action::Action;
-use super::document::{Effect, Policy};
+use super::action::Act;
+use super::document::{Effect, Policy, Statement};
 use super::key::Facts;
-use super::principal::Principal;
+use super::principal::{Principal, Reach};
+use std::cell::Cell;
+use std::sync::Arc;
+use ullage_model::namespace::identity::AccountId;
 
 /// One action that somebody asks to do.
 #[derive(Clone, Copy, Debug)]
@@ -12,24 +15,49 @@ pub struct Ask<'a> {
     /// Who.
     pub principal: &'a Principal<'a>,
     /// What.
-    pub action: Action,
-    /// With what: `bucket`, `bucket/key`, or nothing for the service.
+    pub action: Act<'a>,
+    /// With what. In S3 `bucket`, `bucket/key`, or nothing for the service; elsewhere an ARN.
     pub resource: &'a str,
     /// What else is known of the request.
     pub facts: &'a dyn Facts,
 }
 
-/// All that may grant or deny.
+/// The policies that come with a caller.
 #[derive(Clone, Copy, Debug, Default)]
+pub struct Identity<'a> {
+    /// Of the user and its groups, or of the role: one of them must allow.
+    pub policies: &'a [Arc<Policy>],
+    /// The permissions boundary, which must allow too.
+    pub boundary: Option<&'a Policy>,
+    /// Of the session, if it is limited: one of them must allow too.
+    pub session: Option<&'a [Arc<Policy>]>,
+}
+
+/// All that may grant or deny.
+#[derive(Clone, Copy, Debug)]
 pub struct Policies<'a> {
-    /// Of the user.
-    pub user: Option<&'a Policy>,
-    /// Of the bucket.
-    pub bucket: Option<&'a Policy>,
-    /// Whether the bucket's policy grants nothing, though it may deny.
+    /// Of the caller.
+    pub identity: Identity<'a>,
+    /// Who owns the resource.
+    pub account: AccountId,
+    /// The bucket's policy, or the role's trust policy.
+    pub resource: Option<&'a Policy>,
+    /// Whether the resource's policy grants nothing, though it may deny.
     pub restricted: bool,
-    /// Whether an access control list grants it.
-    pub acl: bool,
+    /// To whom an access control list grants it.
+    pub acl: Reach,
+}
+
+impl Default for Policies<'_> {
+    fn default() -> Self {
+        Self {
+            identity: Identity::default(),
+            account: AccountId::FIRST,
+            resource: None,
+            restricted: false,
+            acl: Reach::None,
+        }
+    }
 }
 
 /// What came of it.
@@ -37,42 +65,119 @@ pub struct Policies<'a> {
 pub enum Decision {
     /// A statement denies it, whatever grants it.
     Denied,
-    /// Something grants it.
+    /// It is granted.
     Allowed,
-    /// Nothing grants it, which is a no.
+    /// It is not granted, which is a no.
     NotAllowed,
     /// A statement that may decide it asks for what is not known yet ([`Fact::Unknown`](super::Fact::Unknown)).
     Open,
 }
 
-/// Judges. The root user may do everything, so that it can repair a policy that shuts everybody out.
+/// Judges. The cluster's root may do everything, so that it can repair a policy that shuts everybody out; only a role's trust
+/// binds it.
 pub fn evaluate(ask: &Ask<'_>, policies: Policies<'_>) -> Decision {
-    if matches!(ask.principal, Principal::Root { .. }) {
+    let is_trust = policies.resource.is_some_and(|policy| policy.is_trust);
+    if matches!(ask.principal, Principal::Root { .. }) && !is_trust {
         return Decision::Allowed;
     }
-    let (mut allowed, mut may_deny, mut may_allow) = (policies.acl, false, false);
-    let both = [(policies.user, false), (policies.bucket, policies.restricted)];
-    let statements = both.into_iter().flat_map(|(policy, restricted)| {
-        let statements = policy.into_iter().flat_map(|policy| &policy.statements);
-        statements.map(move |statement| (statement, restricted))
-    });
-    for (statement, restricted) in statements {
-        if (allowed || restricted) && statement.effect == Effect::Allow {
-            continue;
-        }
-        match (statement.is_about(ask), statement.effect) {
-            (Some(false), _) => {}
-            (Some(true), Effect::Deny) => return Decision::Denied,
-            (Some(true), Effect::Allow) => allowed = true,
-            (None, Effect::Deny) => may_deny = true,
-            (None, Effect::Allow) => may_allow = true,
+    let mut pass = Pass {
+        ask,
+        policies,
+        is_trust,
+        unknown_holds: false,
+        met_unknown: Cell::new(false),
+    };
+    if pass.denies() {
+        return Decision::Denied;
+    }
+    if pass.met_unknown.get() {
+        return Decision::Open;
+    }
+    if pass.allows() {
+        return Decision::Allowed;
+    }
+    pass.unknown_holds = true;
+    if pass.met_unknown.get() && pass.allows() {
+        Decision::Open
+    } else {
+        Decision::NotAllowed
+    }
+}
+
+/// One pass over the statements, with one assumption about conditions that are not known yet.
+struct Pass<'a> {
+    ask: &'a Ask<'a>,
+    policies: Policies<'a>,
+    is_trust: bool,
+    unknown_holds: bool,
+    met_unknown: Cell<bool>,
+}
+
+impl Pass<'_> {
+    fn denies(&self) -> bool {
+        let Identity {
+            policies,
+            boundary,
+            session,
+        } = self.policies.identity;
+        let shared = policies
+            .iter()
+            .chain(session.unwrap_or_default())
+            .map(|policy| &**policy);
+        let mut all = shared.chain(boundary).chain(self.policies.resource);
+        all.any(|policy| self.reach(policy, Effect::Deny) != Reach::None)
+    }
+
+    fn allows(&self) -> bool {
+        let Policies {
+            identity,
+            account,
+            resource,
+            restricted,
+            acl,
+        } = self.policies;
+        let allows = |policy: &Policy| self.reach(policy, Effect::Allow) != Reach::None;
+        let any_allows = |policies: &[Arc<Policy>]| policies.iter().any(|policy| allows(policy));
+        let is_within_limits =
+            identity.boundary.is_none_or(allows) && identity.session.is_none_or(any_allows);
+        let by_identity = is_within_limits && (self.ask.principal.is_root() || any_allows(identity.policies));
+        let granted = || {
+            let granting = resource.filter(|_| !restricted);
+            granting.map_or(acl, |policy| self.reach(policy, Effect::Allow).max(acl))
+        };
+        match self.ask.principal.account() {
+            Some(own) if own != account => by_identity && granted() != Reach::None,
+            Some(_) if by_identity && !self.is_trust => true,
+            _ => match granted() {
+                Reach::None => false,
+                Reach::Account => by_identity,
+                Reach::Role => is_within_limits,
+                Reach::Caller => true,
+            },
         }
     }
-    match allowed {
-        // What grants nothing here may still be granted by an object's list.
-        _ if may_deny => Decision::Open,
-        true => Decision::Allowed,
-        false if may_allow => Decision::Open,
-        false => Decision::NotAllowed,
+
+    /// How closely the statements of this effect that apply name the caller.
+    fn reach(&self, policy: &Policy, effect: Effect) -> Reach {
+        if policy.grants_s3_only && effect == Effect::Allow && matches!(self.ask.action, Act::Other(_)) {
+            return Reach::None;
+        }
+        let mut closest = Reach::None;
+        for statement in policy.statements.iter().filter(|it| it.effect == effect) {
+            let reach = statement
+                .principals
+                .reach(self.ask.principal, self.policies.account);
+            if reach > closest && self.applies(statement) {
+                closest = reach;
+            }
+        }
+        closest
+    }
+
+    fn applies(&self, statement: &Statement) -> bool {
+        statement.is_about(self.ask).unwrap_or_else(|| {
+            self.met_unknown.set(true);
+            self.unknown_holds
+        })
     }
 }

@@ -18,6 +18,21 @@ pub enum Fact<'a> {
 }
 
 impl<'a> Fact<'a> {
+    /// A fact of one value.
+    pub fn text(value: impl Into<Cow<'a, str>>) -> Self {
+        Self::One(value.into())
+    }
+
+    /// A fact of a set; absent if that is empty.
+    pub fn set(values: impl IntoIterator<Item = impl Into<Cow<'a, str>>>) -> Self {
+        let values: Vec<Cow<'a, str>> = values.into_iter().map(Into::into).collect();
+        if values.is_empty() {
+            Self::Absent
+        } else {
+            Self::Many(values)
+        }
+    }
+
     /// A fact of what may be there.
     pub fn of(value: Option<impl Into<Cow<'a, str>>>) -> Self {
         value.map_or(Self::Absent, |value| Self::One(value.into()))
@@ -44,10 +59,14 @@ pub(super) enum Kind {
     Arn,
     /// A set of texts.
     Set,
+    /// Whatever its operator makes of it.
+    Any,
 }
 
 const REQUEST_OBJECT_TAG: &str = "s3:RequestObjectTag";
 const EXISTING_OBJECT_TAG: &str = "s3:ExistingObjectTag";
+const PRINCIPAL_TAG: &str = "aws:PrincipalTag";
+const REQUEST_TAG: &str = "aws:RequestTag";
 
 macro_rules! keys {
     ($($(#[$doc:meta])* $variant:ident $name:literal $kind:ident;)*) => {
@@ -59,6 +78,12 @@ macro_rules! keys {
             RequestObjectTag(String),
             /// The value of a tag that the object has: `s3:ExistingObjectTag/` and the tag's key.
             ExistingObjectTag(String),
+            /// The value of a tag of the caller: `aws:PrincipalTag/` and the tag's key.
+            PrincipalTag(String),
+            /// The value of a tag for a new bucket, user or role: `aws:RequestTag/` and the tag's key.
+            RequestTag(String),
+            /// A key that S3 does not know, by its name: only policies of IAM may have one.
+            Other(String),
         }
 
         impl ConditionKey {
@@ -66,11 +91,14 @@ macro_rules! keys {
             const NAMED: &[(&str, Self, Kind)] = &[$(($name, Self::$variant, Kind::$kind)),*];
 
             /// Its name; of a tag's, the part before the tag's key.
-            pub fn name(&self) -> &'static str {
+            pub fn name(&self) -> &str {
                 match self {
                     $(Self::$variant => $name,)*
                     Self::RequestObjectTag(_) => REQUEST_OBJECT_TAG,
                     Self::ExistingObjectTag(_) => EXISTING_OBJECT_TAG,
+                    Self::PrincipalTag(_) => PRINCIPAL_TAG,
+                    Self::RequestTag(_) => REQUEST_TAG,
+                    Self::Other(name) => name,
                 }
             }
 
@@ -78,6 +106,7 @@ macro_rules! keys {
                 match self {
                     $(Self::$variant => Kind::$kind,)*
                     Self::RequestObjectTag(_) | Self::ExistingObjectTag(_) => Kind::Text,
+                    Self::PrincipalTag(_) | Self::RequestTag(_) | Self::Other(_) => Kind::Any,
                 }
             }
         }
@@ -95,7 +124,7 @@ keys! {
     EpochTime "aws:EpochTime" Epoch;
     /// The user's name; neither root nor an anonymous caller has one.
     Username "aws:username" Text;
-    /// The caller's canonical id.
+    /// The caller's id.
     Userid "aws:userid" Text;
     /// The caller's ARN.
     PrincipalArn "aws:PrincipalArn" Arn;
@@ -131,33 +160,144 @@ keys! {
     LocationConstraint "s3:LocationConstraint" Text;
     /// Keys of the tags that the request sets.
     RequestObjectTagKeys "s3:RequestObjectTagKeys" Set;
+
+    // From format level 6 on.
+    /// The caller's account.
+    PrincipalAccount "aws:PrincipalAccount" Text;
+    /// What kind of caller it is.
+    PrincipalType "aws:PrincipalType" Text;
+    /// Whether the store itself asks.
+    PrincipalIsService "aws:PrincipalIsAWSService" Truth;
+    /// Under which name it does.
+    PrincipalServiceName "aws:PrincipalServiceName" Text;
+    /// Whether a service asks with the caller's credentials: never.
+    ViaService "aws:ViaAWSService" Truth;
+    /// When temporary credentials were issued.
+    TokenIssueTime "aws:TokenIssueTime" Date;
+    /// The bucket's account.
+    ResourceAccount "aws:ResourceAccount" Text;
+    /// The same by S3's own name.
+    S3ResourceAccount "s3:ResourceAccount" Text;
+    /// The bucket for which the store delivers something.
+    SourceArn "aws:SourceArn" Arn;
+    /// That bucket's account.
+    SourceAccount "aws:SourceAccount" Text;
+    /// The gateway's region.
+    RequestedRegion "aws:RequestedRegion" Text;
+    /// Keys of the tags for a new bucket, user or role.
+    TagKeys "aws:TagKeys" Any;
+    /// The version of TLS.
+    TlsVersion "s3:TlsVersion" Number;
+    /// Milliseconds since a URL or a form was signed.
+    SignatureAge "s3:signatureAge" Number;
+    /// Who is to read.
+    GrantRead "s3:x-amz-grant-read" Text;
+    /// Who is to write.
+    GrantWrite "s3:x-amz-grant-write" Text;
+    /// Who is to read the access control list.
+    GrantReadAcp "s3:x-amz-grant-read-acp" Text;
+    /// Who is to write it.
+    GrantWriteAcp "s3:x-amz-grant-write-acp" Text;
+    /// Who is to do all of that.
+    GrantFullControl "s3:x-amz-grant-full-control" Text;
+    /// The object ownership of a new bucket.
+    ObjectOwnership "s3:x-amz-object-ownership" Text;
+    /// The KMS key asked for.
+    KmsKeyId "s3:x-amz-server-side-encryption-aws-kms-key-id" Arn;
+    /// The algorithm for a customer's key.
+    CustomerAlgorithm "s3:x-amz-server-side-encryption-customer-algorithm" Text;
+    /// Where a website is to redirect.
+    WebsiteRedirect "s3:x-amz-website-redirect-location" Text;
+    /// The mode of the retention asked for.
+    LockMode "s3:object-lock-mode" Text;
+    /// Its date.
+    LockRetainUntil "s3:object-lock-retain-until-date" Date;
+    /// Days until then, rounded up.
+    LockRemainingDays "s3:object-lock-remaining-retention-days" Number;
+    /// The legal hold asked for.
+    LockLegalHold "s3:object-lock-legal-hold" Text;
+    /// If-Match of a write.
+    IfMatch "s3:if-match" Text;
+    /// If-None-Match of a write.
+    IfNoneMatch "s3:if-none-match" Text;
+    /// Whether the request makes an object, not an upload or a part.
+    ObjectCreation "s3:ObjectCreationOperation" Truth;
+    /// Absent: there is no second factor.
+    MultiFactorAuthPresent "aws:MultiFactorAuthPresent" Truth;
+    /// Absent, likewise.
+    MultiFactorAuthAge "aws:MultiFactorAuthAge" Number;
+    /// Absent: there are no organizations.
+    PrincipalOrgId "aws:PrincipalOrgID" Text;
+    /// Absent: there are no private clouds.
+    SourceVpc "aws:SourceVpc" Text;
+    /// Absent, likewise.
+    SourceVpce "aws:SourceVpce" Text;
+    /// Absent, likewise.
+    VpcSourceIp "aws:VpcSourceIp" Address;
+    /// Absent: there are no access points.
+    AccessPointArn "s3:DataAccessPointArn" Arn;
+    /// Absent, likewise.
+    AccessPointAccount "s3:DataAccessPointAccount" Text;
 }
 
 impl ConditionKey {
     /// The key of this name, whatever the case of its letters.
     ///
     /// # Errors
-    /// For names that are not known here.
+    /// For names that begin with no service or provider.
     pub(super) fn parse(name: &str) -> Result<Self> {
         // A tag's key is case-sensitive, the name in front of it is not.
         if let Some((family, tag)) = name.split_once('/').filter(|(_, tag)| !tag.is_empty()) {
-            if family.eq_ignore_ascii_case(REQUEST_OBJECT_TAG) {
-                return Ok(Self::RequestObjectTag(tag.to_owned()));
-            }
-            if family.eq_ignore_ascii_case(EXISTING_OBJECT_TAG) {
-                return Ok(Self::ExistingObjectTag(tag.to_owned()));
+            let families = [
+                Self::RequestObjectTag,
+                Self::ExistingObjectTag,
+                Self::PrincipalTag,
+                Self::RequestTag,
+            ];
+            let mut keys = families.into_iter().map(|key| key(tag.to_owned()));
+            if let Some(key) = keys.find(|key| key.name().eq_ignore_ascii_case(family)) {
+                return Ok(key);
             }
         }
-        let known = Self::NAMED
+        match Self::NAMED
             .iter()
-            .find(|(known, ..)| known.eq_ignore_ascii_case(name));
-        known
-            .map(|(_, key, _)| key.clone())
-            .ok_or_else(|| PolicyError::new(format!("Policy has an invalid condition key: {name}.")))
+            .find(|(known, ..)| known.eq_ignore_ascii_case(name))
+        {
+            Some((_, key, _)) => Ok(key.clone()),
+            None if name.contains(':') => Ok(Self::Other(name.to_owned())),
+            None => Err(invalid(name)),
+        }
     }
 
     /// True if a policy may write `${key}`: keys with one value, which is known before anything is looked up.
     pub(super) fn is_variable(&self) -> bool {
         self.kind() != Kind::Set && !matches!(self, Self::ExistingObjectTag(_))
     }
+
+    /// Whether releases before format level 6 do not know it.
+    pub(super) fn is_of_level_6(&self) -> bool {
+        let mut older = Self::NAMED
+            .iter()
+            .take_while(|(_, key, _)| *key != Self::PrincipalAccount);
+        !matches!(self, Self::RequestObjectTag(_) | Self::ExistingObjectTag(_))
+            && !older.any(|(_, key, _)| key == self)
+    }
+}
+
+impl fmt::Display for ConditionKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::RequestObjectTag(tag)
+            | Self::ExistingObjectTag(tag)
+            | Self::PrincipalTag(tag)
+            | Self::RequestTag(tag) => write!(f, "{}/{tag}", self.name()),
+            _ => f.write_str(self.name()),
+        }
+    }
+}
+
+pub(super) fn invalid(name: &str) -> PolicyError {
+    PolicyError::new(format!(
+        "Policy has an invalid condition key or variable: {name}."
+    ))
 }

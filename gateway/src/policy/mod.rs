@@ -3,8 +3,8 @@
 //! said by [`crate::api::s3::operations`]; nothing here knows operations, only actions, resources, principals and facts.
 //!
 //! - [`Policy::parse`] reads a document, and refuses whatever it does not know: a policy is kept whole or not at all.
-//! - [`evaluate()`] judges one action under a caller's policy, a bucket's policy and what an access control list
-//!   grants, in Amazon's order: an explicit deny anywhere wins, else an allow anywhere, else no.
+//! - [`evaluate()`] judges one action under the caller's policies, the resource's policy and what an access control list
+//!   grants, in Amazon's order.
 //!
 //! The language is that of Amazon's "IAM JSON policy reference" and of "Actions, resources, and condition keys for
 //! Amazon S3".
@@ -15,16 +15,18 @@ mod document;
 mod evaluate;
 mod json;
 mod key;
+mod named_facts;
 mod pattern;
 mod principal;
 mod public;
 mod value;
 
-pub use action::Action;
+pub use action::{Act, Action};
 pub use document::{Policy, PolicyKind};
-pub use evaluate::{Ask, Decision, Policies, evaluate};
+pub use evaluate::{Ask, Decision, Identity, Policies, evaluate};
 pub use key::{ConditionKey, Fact, Facts};
-pub use principal::{ACCOUNT, Principal};
+pub use named_facts::NamedFacts;
+pub use principal::{Member, Principal, Reach};
 pub(crate) use value::Network;
 
 use thiserror::Error;
@@ -33,6 +35,8 @@ use thiserror::Error;
 pub const BUCKET_POLICY_BYTES_MAX: usize = 20 * 1024;
 /// Most bytes of a user's policy (IAM: 2 to 10 KiB, by kind of identity).
 pub const USER_POLICY_BYTES_MAX: usize = ullage_model::limits::USER_POLICY_BYTES_MAX;
+/// Most bytes of a policy given through IAM or STS, white space included (IAM API reference, `PolicyDocument`).
+const IAM_POLICY_BYTES_MAX: usize = 128 * 1024;
 /// Most statements of a policy.
 pub const STATEMENTS_MAX: usize = 256;
 

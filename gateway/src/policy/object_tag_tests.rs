@@ -41,13 +41,13 @@ fn decide(statements: &[String], acl: bool, action: Action, object: Object) -> D
     let policy = parse(&statements.join(",")).unwrap_or_else(|error| panic!("{error}"));
     let ask = Ask {
         principal: &Principal::Anonymous,
-        action,
+        action: Act::S3(action),
         resource: "b/key",
         facts: &object,
     };
     let policies = Policies {
-        bucket: Some(&policy),
-        acl,
+        resource: Some(&policy),
+        acl: if acl { Reach::Caller } else { Reach::None },
         ..Policies::default()
     };
     evaluate(&ask, policies)

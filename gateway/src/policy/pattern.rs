@@ -108,6 +108,14 @@ impl Pattern {
         Ok(())
     }
 
+    /// The keys of its variables.
+    pub(super) fn keys(&self) -> impl Iterator<Item = &ConditionKey> {
+        self.tokens.iter().filter_map(|token| match token {
+            Token::Variable { key, .. } => Some(key),
+            _ => None,
+        })
+    }
+
     /// True if one text alone fits, whoever asks: without wildcards and variables.
     pub(super) fn is_fixed(&self) -> bool {
         let fixed = |token: &Token| matches!(token, Token::Literal(_));

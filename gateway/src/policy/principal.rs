@@ -1,183 +1,310 @@
 //! Who asks, and whom a statement is about.
-//!
-//! A cluster is one account. Amazon's policies name an account in each ARN; here every account named means this
-//! one, so that policies written for Amazon can be used.
 
 use super::json::Json;
+use super::key::{ConditionKey, Fact};
 use super::value::arn_parts;
 use super::{PolicyError, Result};
+use ullage_model::namespace::identity::AccountId;
 
-/// The number that stands for the one account in ARNs that are made here.
-pub const ACCOUNT: &str = "000000000000";
-
-/// Who asks.
+/// Who asks. `id` is what policies see as `aws:userid`; a `path` begins and ends with a slash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Principal<'a> {
     /// Nobody knows.
     Anonymous,
-    /// The holder of the root keys.
+    /// The holder of the cluster's root keys, who is also the root of the first account.
     Root {
         /// Its canonical id.
         id: &'a str,
     },
+    /// The root of another account.
+    AccountRoot {
+        /// That account.
+        account: AccountId,
+    },
     /// A user.
     User {
+        /// Its account.
+        account: AccountId,
+        /// Its path.
+        path: &'a str,
         /// Its name.
         name: &'a str,
-        /// Its canonical id.
+        /// Its id.
         id: &'a str,
     },
+    /// Somebody who has assumed a role.
+    Session {
+        /// The role's account.
+        account: AccountId,
+        /// The role's path.
+        path: &'a str,
+        /// The role's name.
+        role: &'a str,
+        /// The session's name.
+        name: &'a str,
+        /// Its id.
+        id: &'a str,
+    },
+    /// Somebody with credentials from GetFederationToken.
+    FederatedUser {
+        /// The account of whoever asked for them.
+        account: AccountId,
+        /// The name that was given.
+        name: &'a str,
+        /// Its id.
+        id: &'a str,
+    },
+    /// The store itself, by a name such as `logging.s3.amazonaws.com`.
+    Service(&'a str),
+    /// Somebody for whom the identity provider of this ARN vouches.
+    Federated(&'a str),
 }
 
-impl Principal<'_> {
-    /// Its ARN; an anonymous caller has none.
+impl<'a> Principal<'a> {
+    /// The account that it belongs to, if any.
+    pub fn account(&self) -> Option<AccountId> {
+        match *self {
+            Self::Anonymous | Self::Service(_) | Self::Federated(_) => None,
+            Self::Root { .. } => Some(AccountId::FIRST),
+            Self::AccountRoot { account }
+            | Self::User { account, .. }
+            | Self::Session { account, .. }
+            | Self::FederatedUser { account, .. } => Some(account),
+        }
+    }
+
+    /// Whether it is the root of its account.
+    pub fn is_root(&self) -> bool {
+        matches!(self, Self::Root { .. } | Self::AccountRoot { .. })
+    }
+
+    /// Its ARN, if it belongs to an account.
     pub fn arn(&self) -> Option<String> {
-        match self {
-            Self::Anonymous => None,
-            Self::Root { .. } => Some(format!("arn:aws:iam::{ACCOUNT}:root")),
-            Self::User { name, .. } => Some(format!("arn:aws:iam::{ACCOUNT}:user/{name}")),
+        let account = self.account()?;
+        Some(match self {
+            Self::User { path, name, .. } => format!("arn:aws:iam::{account}:user{path}{name}"),
+            Self::Session { role, name, .. } => format!("arn:aws:sts::{account}:assumed-role/{role}/{name}"),
+            Self::FederatedUser { name, .. } => format!("arn:aws:sts::{account}:federated-user/{name}"),
+            _ => format!("arn:aws:iam::{account}:root"),
+        })
+    }
+
+    /// What it says of a condition key; absent for keys that are not about who asks.
+    pub fn fact(&self, key: &ConditionKey) -> Fact<'a> {
+        use ConditionKey as Key;
+        match (key, *self) {
+            (Key::Username, Self::User { name, .. }) | (Key::PrincipalServiceName, Self::Service(name)) => {
+                Fact::text(name)
+            }
+            (Key::Userid, Self::AccountRoot { account }) => Fact::text(account.to_string()),
+            (
+                Key::Userid,
+                Self::Root { id }
+                | Self::User { id, .. }
+                | Self::Session { id, .. }
+                | Self::FederatedUser { id, .. },
+            ) => Fact::text(id),
+            (
+                Key::PrincipalArn,
+                Self::Session {
+                    account, path, role, ..
+                },
+            ) => Fact::text(format!("arn:aws:iam::{account}:role{path}{role}")),
+            (Key::PrincipalArn, _) => Fact::of(self.arn()),
+            (Key::PrincipalAccount, Self::Anonymous) => Fact::text("anonymous"),
+            (Key::PrincipalAccount, _) => Fact::of(self.account().map(|account| account.to_string())),
+            (Key::PrincipalType, _) => Fact::of(self.kind()),
+            (_, Self::Anonymous) => Fact::Absent,
+            (Key::PrincipalIsService, Self::Service(_)) => Fact::text("true"),
+            (Key::PrincipalIsService | Key::ViaService, _) => Fact::text("false"),
+            _ => Fact::Absent,
         }
     }
 
-    /// Its name; only users have one.
-    pub fn name(&self) -> Option<&str> {
+    fn kind(&self) -> Option<&'static str> {
         match self {
-            Self::User { name, .. } => Some(name),
-            Self::Anonymous | Self::Root { .. } => None,
+            Self::Anonymous => Some("Anonymous"),
+            Self::Root { .. } | Self::AccountRoot { .. } => Some("Account"),
+            Self::User { .. } => Some("User"),
+            Self::Session { .. } => Some("AssumedRole"),
+            Self::FederatedUser { .. } => Some("FederatedUser"),
+            Self::Service(_) | Self::Federated(_) => None,
         }
     }
+}
 
-    /// Its canonical id; an anonymous caller has none.
-    pub fn id(&self) -> Option<&str> {
-        match self {
-            Self::Anonymous => None,
-            Self::Root { id } | Self::User { id, .. } => Some(id),
+/// How closely a statement or a grant names a caller. The closer, the less the caller's own policies have to add.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Reach {
+    /// Not at all.
+    #[default]
+    None,
+    /// Its account, whose policies say who there may use it.
+    Account,
+    /// The role that it has assumed.
+    Role,
+    /// The caller itself, or everybody.
+    Caller,
+}
+
+/// Somebody in an account, as an ARN names it: by what follows the first slash.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Member {
+    /// The account itself.
+    Root,
+    /// `user/PATH/NAME`
+    User(String),
+    /// `role/PATH/NAME`
+    Role(String),
+    /// `assumed-role/ROLE/NAME`
+    Session(String),
+    /// `federated-user/NAME`
+    FederatedUser(String),
+}
+
+impl Member {
+    /// How closely it names somebody of its account.
+    fn reach(&self, who: &Principal<'_>) -> Reach {
+        let is = |named: &str, path: &str, name: &str| {
+            named.strip_suffix(name) == Some(path.strip_prefix('/').unwrap_or(path))
+        };
+        match (self, *who) {
+            (Self::Root, _) if who.is_root() => Reach::Caller,
+            (Self::Root, _) => Reach::Account,
+            (Self::User(named), Principal::User { path, name, .. }) if is(named, path, name) => Reach::Caller,
+            (Self::Role(named), Principal::Session { path, role, .. }) if is(named, path, role) => {
+                Reach::Role
+            }
+            (Self::Session(named), Principal::Session { role, name, .. })
+                if named.split_once('/') == Some((role, name)) =>
+            {
+                Reach::Caller
+            }
+            (Self::FederatedUser(named), Principal::FederatedUser { name, .. }) if named == name => {
+                Reach::Caller
+            }
+            _ => Reach::None,
         }
     }
 }
 
 /// One entry of `Principal` or `NotPrincipal`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Named {
+pub(super) enum Named {
     /// `*`: everybody, anonymous callers too.
     Everybody,
-    /// An account: its root; in a deny, all its users too.
-    Account,
-    /// A user by name.
-    User(String),
-    /// Whoever has this canonical id.
+    /// Somebody in this account; without one, in the account of the resource.
+    Member(Option<AccountId>, Member),
+    /// The user of the first account, or its root, who has this canonical id.
     Canonical(String),
+    Service(String),
+    Federated(String),
 }
 
-/// `Principal` or `NotPrincipal` of a statement.
-#[derive(Clone, Debug)]
-pub(super) struct Principals(Vec<Named>);
-
-impl Principals {
-    /// Reads `"*"` or `{"AWS": …, "CanonicalUser": …}`.
+impl Named {
+    /// Reads `"*"` or `{"AWS": …, "CanonicalUser": …, "Service": …, "Federated": …}`.
     ///
     /// # Errors
-    /// For principals that there are none of here.
-    pub(super) fn parse(value: &Json, element: &str) -> Result<Self> {
-        if let Json::Text(text) = value {
-            return if text == "*" {
-                Ok(Self(vec![Named::Everybody]))
-            } else {
-                Err(invalid(text))
-            };
+    /// For what can name nobody.
+    pub(super) fn parse_all(value: &Json, element: &str) -> Result<Vec<Self>> {
+        match value {
+            Json::Text(text) if text == "*" => return Ok(vec![Self::Everybody]),
+            Json::Text(text) => return Err(invalid(text)),
+            _ => {}
         }
         let mut named = Vec::new();
         for (kind, values) in value.fields(element)? {
             for text in values.texts(kind)? {
-                named.push(match kind.as_str() {
-                    "AWS" => aws(text)?,
-                    "CanonicalUser" => canonical(text)?,
-                    other => {
-                        return Err(PolicyError::new(format!(
-                            "Invalid principal in policy: principals of the kind {other:?} are not supported."
-                        )));
-                    }
-                });
+                let one = match kind.as_str() {
+                    "AWS" if text == "*" => Some(Self::Everybody),
+                    // Wildcards would be part of a name that nobody has.
+                    _ if text.is_empty() || text.contains(['*', '?']) => None,
+                    "AWS" => member(text),
+                    "CanonicalUser" => canonical(text),
+                    "Service" => Some(Self::Service(text.to_owned())),
+                    "Federated" => Some(Self::Federated(text.to_owned())),
+                    other => return Err(invalid(other)),
+                };
+                named.push(one.ok_or_else(|| invalid(text))?);
             }
         }
         if named.is_empty() {
             return Err(PolicyError::new(format!("{element} must not be empty.")));
         }
-        Ok(Self(named))
+        Ok(named)
     }
 
-    /// Whether a statement that has this as `Principal` is about `who`.
-    pub(super) fn include(&self, who: &Principal<'_>, is_deny: bool) -> bool {
-        self.0.iter().any(|named| match (named, who) {
-            (Named::Account, Principal::User { .. }) => is_deny,
-            (named, who) => is_named(named, who),
-        })
-    }
-
-    /// Whether a statement that has this as `NotPrincipal` names `who`, so that it is about everybody else. An
-    /// account stands for its root alone: its users must be named.
-    pub(super) fn name(&self, who: &Principal<'_>) -> bool {
-        self.0.iter().any(|named| is_named(named, who))
-    }
-
-    pub(super) fn has_everybody(&self) -> bool {
-        self.0.contains(&Named::Everybody)
-    }
-
-    /// Names of the users it names.
-    pub(super) fn users(&self) -> impl Iterator<Item = &str> + '_ {
-        self.0.iter().filter_map(|named| match named {
-            Named::User(name) => Some(name.as_str()),
-            _ => None,
-        })
+    /// How closely it names `who`, in a policy of the account `own`.
+    pub(super) fn reach(&self, who: &Principal<'_>, own: AccountId) -> Reach {
+        match (self, *who) {
+            (Self::Everybody, _) => Reach::Caller,
+            (Self::Member(account, member), _) if who.account() == Some(account.unwrap_or(own)) => {
+                member.reach(who)
+            }
+            (Self::Canonical(named), Principal::Root { id } | Principal::User { id, .. }) if named == id => {
+                Reach::Caller
+            }
+            // To other accounts the id of the cluster's root is that of the first account.
+            (Self::Canonical(named), _)
+                if own != AccountId::FIRST
+                    && who.account() == Some(AccountId::FIRST)
+                    && AccountId::from_canonical_id(named) == Some(AccountId::FIRST) =>
+            {
+                Reach::Account
+            }
+            (Self::Service(named), Principal::Service(name)) if named == name => Reach::Caller,
+            (Self::Federated(named), Principal::Federated(arn)) if is_provider(named, arn) => Reach::Caller,
+            _ => Reach::None,
+        }
     }
 }
 
-fn is_named(named: &Named, who: &Principal<'_>) -> bool {
-    match (named, who) {
-        (Named::Everybody, _) | (Named::Account, Principal::Root { .. }) => true,
-        (Named::User(named), Principal::User { name, .. }) => named == name,
-        (Named::Canonical(named), who) => who.id() == Some(named),
-        _ => false,
-    }
+/// A provider is named by its ARN, in which the account may be left out, or by its host and path alone.
+fn is_provider(named: &str, arn: &str) -> bool {
+    let bare = named
+        .strip_prefix("arn:aws:iam:::oidc-provider/")
+        .unwrap_or(named);
+    named == arn
+        || arn
+            .split_once(":oidc-provider/")
+            .is_some_and(|(_, provider)| provider == bare)
 }
 
 fn invalid(text: &str) -> PolicyError {
     PolicyError::new(format!("Invalid principal in policy: {text:?}."))
 }
 
-fn is_account(text: &str) -> bool {
-    text.len() == ACCOUNT.len() && text.bytes().all(|byte| byte.is_ascii_digit())
-}
-
-/// `*`, an account's number, or an ARN of an account's root or of a user.
-fn aws(text: &str) -> Result<Named> {
-    if text == "*" {
-        return Ok(Named::Everybody);
+/// An account's number, or an ARN of somebody in an account.
+fn member(text: &str) -> Option<Named> {
+    if let Some(account) = AccountId::parse(text) {
+        return Some(Named::Member(Some(account), Member::Root));
     }
-    if is_account(text) {
-        return Ok(Named::Account);
-    }
-    let parts = arn_parts(text).ok_or_else(|| invalid(text))?;
-    let [_, partition, "iam", "", account, resource] = parts else {
-        return Err(invalid(text));
+    let [_, partition, service, "", number, resource] = arn_parts(text)? else {
+        return None;
     };
-    if !partition.starts_with("aws") || !(account.is_empty() || is_account(account)) {
-        return Err(invalid(text));
-    }
-    match resource.strip_prefix("user/") {
-        // Wildcards in an ARN would be a name that no user has.
-        Some(name) if !name.is_empty() && !name.contains(['*', '?']) => Ok(Named::User(name.to_owned())),
-        None if resource == "root" => Ok(Named::Account),
-        _ => Err(invalid(text)),
-    }
+    let account = if number.is_empty() {
+        None
+    } else {
+        Some(AccountId::parse(number)?)
+    };
+    let member = match (service, resource.split_once('/')) {
+        ("iam", None) if resource == "root" => Member::Root,
+        (_, Some((_, ""))) => return None,
+        ("iam", Some(("user", name))) => Member::User(name.to_owned()),
+        ("iam", Some(("role", name))) => Member::Role(name.to_owned()),
+        ("sts", Some(("assumed-role", name))) if name.contains('/') => Member::Session(name.to_owned()),
+        ("sts", Some(("federated-user", name))) => Member::FederatedUser(name.to_owned()),
+        _ => return None,
+    };
+    partition
+        .starts_with("aws")
+        .then_some(Named::Member(account, member))
 }
 
-fn canonical(text: &str) -> Result<Named> {
-    let hex = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
-    if text.len() == 64 && text.bytes().all(hex) {
-        Ok(Named::Canonical(text.to_owned()))
-    } else {
-        Err(invalid(text))
+fn canonical(text: &str) -> Option<Named> {
+    if let Some(account) = AccountId::from_canonical_id(text).filter(|it| *it != AccountId::FIRST) {
+        return Some(Named::Member(Some(account), Member::Root));
     }
+    let hex = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
+    (text.len() == 64 && text.bytes().all(hex)).then(|| Named::Canonical(text.to_owned()))
 }

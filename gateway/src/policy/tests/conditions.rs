@@ -10,12 +10,15 @@ fn holds(condition: &str, facts: &[(&'static str, &'static str)]) -> bool {
     let facts = known(facts);
     let ask = Ask {
         principal: &ALICE,
-        action: GetObject,
+        action: Act::S3(GetObject),
         resource: "b/k",
         facts: &facts,
     };
     let policies = Policies {
-        user: Some(&policy),
+        identity: Identity {
+            policies: &[Arc::new(policy.clone())],
+            ..Identity::default()
+        },
         ..Policies::default()
     };
     evaluate(&ask, policies) == Allowed

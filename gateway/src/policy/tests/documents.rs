@@ -35,14 +35,10 @@ fn what_is_not_understood_is_refused() {
         ),
         (
             r#""Principal":"*""#,
-            r#""Principal":{"AWS":"arn:aws:iam:::role/r"}"#,
+            r#""Principal":{"AWS":"arn:aws:iam:::group/g"}"#,
             "principal",
         ),
-        (
-            r#""Principal":"*""#,
-            r#""Principal":{"Service":"x.amazonaws.com"}"#,
-            "Service",
-        ),
+        (r#""Principal":"*""#, r#""Principal":{"Robot":"x"}"#, "Robot"),
         (r#""Principal":"*""#, r#""Principal":{}"#, "empty"),
         (r#""Principal":"*""#, r#""Principal":{"AWS":[]}"#, "empty"),
         (r#""Principal":"*""#, r#""principal":"*""#, "principal"),
@@ -228,12 +224,12 @@ proptest! {
             if let Ok(policy) = Policy::parse(&text, kind) {
                 let facts = known(&[("aws:username", "a"), ("aws:SourceIp", "::1"), ("s3:prefix", "p")]);
                 let ask = Ask {
-                    principal: &Principal::User { name: &name, id: "x" },
-                    action: GetObject,
+                    principal: &Principal::User { account: AccountId::FIRST, path: "/", name: &name, id: "x" },
+                    action: Act::S3(GetObject),
                     resource: &on,
                     facts: &facts,
                 };
-                evaluate(&ask, Policies { user: Some(&policy), bucket: Some(&policy), ..Policies::default() });
+                evaluate(&ask, Policies { identity: Identity { policies: &[Arc::new(policy.clone())], ..Identity::default() }, resource: Some(&policy), ..Policies::default() });
                 policy.is_public();
             }
         }

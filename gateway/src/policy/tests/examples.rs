@@ -104,12 +104,15 @@ fn example_prefixes_of_a_listing() {
         let facts = known(facts);
         let ask = Ask {
             principal: &who,
-            action: what,
+            action: Act::S3(what),
             resource: on,
             facts: &facts,
         };
         let policies = Policies {
-            user: Some(&policy),
+            identity: Identity {
+                policies: &[Arc::new(policy.clone())],
+                ..Identity::default()
+            },
             ..Policies::default()
         };
         evaluate(&ask, policies)

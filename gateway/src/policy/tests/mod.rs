@@ -7,6 +7,8 @@ mod statements;
 
 use super::*;
 use std::borrow::Cow;
+use std::sync::Arc;
+use ullage_model::namespace::identity::AccountId;
 
 /// Facts of a request, by the names of their keys.
 #[derive(Clone, Debug, Default)]
@@ -24,10 +26,14 @@ fn known(facts: &[(&'static str, &'static str)]) -> Known {
 }
 
 const ALICE: Principal<'_> = Principal::User {
+    account: AccountId::FIRST,
+    path: "/",
     name: "alice",
     id: "000000000000000000000000000000000000000000000000000000000000000a",
 };
 const BOB: Principal<'_> = Principal::User {
+    account: AccountId::FIRST,
+    path: "/",
     name: "bob",
     id: "000000000000000000000000000000000000000000000000000000000000000b",
 };
@@ -37,7 +43,10 @@ const ROOT: Principal<'_> = Principal::Root {
 const BUCKET: &str = "amzn-s3-demo-bucket";
 
 fn bucket_policy(text: &str) -> Policy {
-    Policy::parse(text, PolicyKind::Bucket(BUCKET)).unwrap_or_else(|error| panic!("{error}\n{text}"))
+    let mut policy =
+        Policy::parse(text, PolicyKind::Bucket(BUCKET)).unwrap_or_else(|error| panic!("{error}\n{text}"));
+    policy.resolve_accounts(|_| AccountId::FIRST);
+    policy
 }
 
 fn user_policy(text: &str) -> Policy {
@@ -52,12 +61,12 @@ fn statement(statement: &str) -> String {
 fn decide(policy: &Policy, who: Principal<'_>, what: Action, on: &str, facts: &Known) -> Decision {
     let ask = Ask {
         principal: &who,
-        action: what,
+        action: Act::S3(what),
         resource: on,
         facts,
     };
     let policies = Policies {
-        bucket: Some(policy),
+        resource: Some(policy),
         ..Policies::default()
     };
     evaluate(&ask, policies)

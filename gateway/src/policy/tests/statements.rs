@@ -20,24 +20,26 @@ fn a_deny_wins_wherever_it_stands() {
     let allow_all = bucket_policy(&statement(allow));
     let ask = Ask {
         principal: &ALICE,
-        action: GetObject,
+        action: Act::S3(GetObject),
         resource: on,
         facts: &none,
     };
+    let deny_all = [Arc::new(deny_all)];
     for acl in [false, true] {
-        let policies = |user, bucket| Policies {
-            user,
-            bucket,
-            acl,
+        let policies = |policies, resource| Policies {
+            identity: Identity {
+                policies,
+                ..Identity::default()
+            },
+            resource,
+            account: AccountId::FIRST,
+            acl: if acl { Reach::Caller } else { Reach::None },
             restricted: false,
         };
-        assert_eq!(
-            evaluate(&ask, policies(Some(&deny_all), Some(&allow_all))),
-            Denied
-        );
-        assert_eq!(evaluate(&ask, policies(None, Some(&allow_all))), Allowed);
+        assert_eq!(evaluate(&ask, policies(&deny_all[..], Some(&allow_all))), Denied);
+        assert_eq!(evaluate(&ask, policies(&[][..], Some(&allow_all))), Allowed);
         let by_acl = if acl { Allowed } else { NotAllowed };
-        assert_eq!(evaluate(&ask, policies(None, None)), by_acl);
+        assert_eq!(evaluate(&ask, policies(&[][..], None)), by_acl);
     }
 }
 
@@ -51,15 +53,16 @@ fn a_restricted_policy_denies_and_grants_nothing() {
     let decide = |action, acl, restricted| {
         let ask = Ask {
             principal: &Principal::Anonymous,
-            action,
+            action: Act::S3(action),
             resource: "amzn-s3-demo-bucket/a",
             facts: &facts,
         };
         let policies = Policies {
-            user: None,
-            bucket: Some(&policy),
+            identity: Identity::default(),
+            account: AccountId::FIRST,
+            resource: Some(&policy),
             restricted,
-            acl,
+            acl: if acl { Reach::Caller } else { Reach::None },
         };
         evaluate(&ask, policies)
     };
@@ -155,15 +158,18 @@ fn public_means_everybody_without_a_tie() {
 #[test]
 fn the_policies_with_names_grant_what_their_names_say() {
     let none = known(&[]);
-    let judge = |policy, what: Action, on: &str| {
+    let judge = |policy: &Policy, what: Action, on: &str| {
         let ask = Ask {
             principal: &ALICE,
-            action: what,
+            action: Act::S3(what),
             resource: on,
             facts: &none,
         };
         let policies = Policies {
-            user: Some(policy),
+            identity: Identity {
+                policies: &[Arc::new(policy.clone())],
+                ..Identity::default()
+            },
             ..Policies::default()
         };
         evaluate(&ask, policies)

@@ -54,3 +54,11 @@ pub(crate) fn of_bucket(_rows: &impl Read, _bucket: BucketId) -> Result<Option<B
 /// What a version keeps.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObjectGrants {}
+
+impl super::rows::BucketRow {
+    /// The account that owns it.
+    #[must_use]
+    pub fn account(&self) -> super::identity::AccountId {
+        super::identity::AccountId::of(self.creator)
+    }
+}

@@ -121,7 +121,13 @@ impl From<PolicyError> for S3Error {
 
 /// A name that no user has is a mistake: what it was meant to grant or deny, it would not.
 async fn check_users(store: &Store, policy: &Policy) -> Result<()> {
-    let named: BTreeSet<String> = policy.users_named().map(str::to_owned).collect();
+    let named: BTreeSet<String> = policy
+        .members_named()
+        .filter_map(|(_, member)| match member {
+            crate::policy::Member::User(name) => Some(name.clone()),
+            _ => None,
+        })
+        .collect();
     let named = named.into_iter().collect();
     let unknown = store.without_user(named).await.map_err(s3_error)?;
     match unknown.first() {

@@ -93,9 +93,6 @@ impl Facts for NeedFacts<'_> {
             ConditionKey::SecureTransport => owned(self.request.peer.is_secure.to_string()),
             ConditionKey::CurrentTime => owned(self.request.now.iso8601()),
             ConditionKey::EpochTime => owned(self.request.now.seconds().to_string()),
-            ConditionKey::Username => Fact::of(self.principal.name()),
-            ConditionKey::Userid => Fact::of(self.principal.id()),
-            ConditionKey::PrincipalArn => Fact::of(self.principal.arn()),
             ConditionKey::Referer => self.header("referer"),
             ConditionKey::UserAgent => self.header("user-agent"),
             ConditionKey::Prefix => self.listing("prefix"),
@@ -137,6 +134,7 @@ impl Facts for NeedFacts<'_> {
                 let names = details.tags.iter().map(|(key, _)| Cow::Borrowed(key.as_str()));
                 Fact::Many(names.collect())
             }
+            _ => self.principal.fact(key),
         }
     }
 }

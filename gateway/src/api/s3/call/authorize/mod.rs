@@ -8,10 +8,12 @@
 //! answer: a command that names the row's version is refused if anything of it changed since.
 
 mod acl;
+mod caller;
 mod facts;
 mod needs;
 mod object_permission;
 
+pub(crate) use caller::Caller;
 pub(crate) use facts::RequestFacts;
 pub(crate) use needs::Needs;
 pub(crate) use needs::{DELETE, Need, READ, RequestDetails, Stored};
@@ -19,91 +21,20 @@ pub(crate) use object_permission::ObjectPermission;
 
 use crate::api::s3::S3Error;
 use crate::api::s3::call::errors::s3_error;
-use crate::api::s3::call::{Call, check_owner, identify, no_such_bucket, owner};
+use crate::api::s3::call::{Call, check_owner, no_such_bucket};
 use crate::api::s3::error::{ErrorCode, Result};
 use crate::data::put::PutError;
-use crate::data::settings::{Bucket, User};
+use crate::data::settings::Bucket;
 use crate::error::Error;
 use crate::limits::STALE_SETTINGS_RETRIES;
-use crate::policy::{Action, Ask, Decision, Policies, Policy, Principal, evaluate};
+use crate::policy::{Act, Action, Ask, Decision, Policies, Reach, evaluate};
 use facts::NeedFacts;
 use std::future::Future;
 use std::sync::Arc;
 use ullage_model::command::Actor;
-use ullage_model::namespace::rows::{ANONYMOUS_USER, Metadata, ROOT_USER};
+use ullage_model::namespace::identity::AccountId;
+use ullage_model::namespace::rows::Metadata;
 use ullage_model::rejection::Rejection;
-
-/// Who asks.
-#[derive(Clone, Debug)]
-pub(crate) struct Caller {
-    /// The user, and the version of its settings under which it is authorized.
-    pub(crate) actor: Actor,
-    kind: CallerKind,
-}
-
-#[derive(Clone, Debug)]
-enum CallerKind {
-    Root,
-    User(Arc<User>),
-    Anonymous,
-}
-
-impl Caller {
-    /// The holder of the gateway's root keys.
-    pub(crate) fn root() -> Self {
-        Self::without_settings(CallerKind::Root, ROOT_USER)
-    }
-
-    /// Whoever sent a request without credentials.
-    pub(crate) fn anonymous() -> Self {
-        Self::without_settings(CallerKind::Anonymous, ANONYMOUS_USER)
-    }
-
-    fn without_settings(kind: CallerKind, user: ullage_model::ids::UserId) -> Self {
-        let actor = Actor {
-            user,
-            settings_version: 0,
-        };
-        Self { actor, kind }
-    }
-
-    /// A user who holds an access key.
-    pub(crate) fn user(user: &Arc<User>) -> Self {
-        Self {
-            actor: user.actor(),
-            kind: CallerKind::User(Arc::clone(user)),
-        }
-    }
-
-    /// True for the holder of the gateway's root keys.
-    pub(crate) fn is_root(&self) -> bool {
-        matches!(self.kind, CallerKind::Root)
-    }
-
-    /// True for one without credentials.
-    pub(crate) fn is_anonymous(&self) -> bool {
-        matches!(self.kind, CallerKind::Anonymous)
-    }
-
-    /// What policies know it as; `id` is its canonical id.
-    fn principal<'a>(&'a self, id: &'a str) -> Principal<'a> {
-        match &self.kind {
-            CallerKind::Root => Principal::Root { id },
-            CallerKind::User(user) => Principal::User {
-                name: &user.row.name,
-                id,
-            },
-            CallerKind::Anonymous => Principal::Anonymous,
-        }
-    }
-
-    fn policy(&self) -> Option<&Policy> {
-        match &self.kind {
-            CallerKind::User(user) => user.policy(),
-            CallerKind::Root | CallerKind::Anonymous => None,
-        }
-    }
-}
 
 /// What became of one need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -126,8 +57,7 @@ fn judge(
     if caller.is_root() {
         return Verdict::Allowed;
     }
-    let id = owner(caller.actor.user).id;
-    let principal = caller.principal(&id);
+    let principal = caller.principal();
     let facts = NeedFacts {
         request,
         principal: &principal,
@@ -136,16 +66,24 @@ fn judge(
     };
     let ask = Ask {
         principal: &principal,
-        action: need.action,
+        action: Act::S3(need.action),
         resource: &need.resource(),
         facts: &facts,
     };
     let access = bucket.map(|bucket| bucket.row.access);
     let policies = Policies {
-        user: caller.policy(),
-        bucket: bucket.and_then(Bucket::policy),
+        identity: caller.identity(),
+        account: bucket
+            .map(|it| it.account())
+            .or(caller.account())
+            .unwrap_or(AccountId::FIRST),
+        resource: bucket.and_then(Bucket::policy),
         restricted: bucket.is_some_and(Bucket::keeps_out_public) && caller.is_anonymous(),
-        acl: access.is_some_and(|access| acl::bucket_grants(access, caller, need.action)),
+        acl: if access.is_some_and(|access| acl::bucket_grants(access, caller, need.action)) {
+            Reach::Caller
+        } else {
+            Reach::None
+        },
     };
     let list_decides = |access| match object {
         None if acl::object_may_grant(access, need.action) => Verdict::ByObject,
@@ -306,11 +244,18 @@ impl Call<'_> {
         self.authorize(caller, bucket, [need])
     }
 
+    /// Whether the caller may do this too, in whichever bucket.
+    ///
+    /// # Errors
+    /// NoSuchBucket.
+    pub(crate) async fn may(&self, need: &Need) -> Result<bool> {
+        let bucket = self.look_up(&need.bucket, None).await?;
+        Ok(self.authorize(&self.caller, &bucket, [need]).is_ok())
+    }
+
     /// Whether the caller may list a bucket: who may not is not told which buckets and keys there are.
     pub(crate) async fn may_list(&self, name: &str) -> Result<bool> {
-        let bucket = self.look_up(name, None).await?;
-        let need = Need::bucket(Action::ListBucket, name);
-        Ok(self.authorize(&self.caller, &bucket, &[need]).is_ok())
+        self.may(&Need::bucket(Action::ListBucket, name)).await
     }
 
     /// Refuses anonymous callers, before their body is asked for.
@@ -360,14 +305,6 @@ impl Call<'_> {
             }
         }
         error
-    }
-
-    /// The caller as it is now, after its settings changed under a decision.
-    pub(crate) async fn caller_now(&self) -> Result<Caller> {
-        match self.access_key {
-            Some(access_key) => Ok(identify(self.shared, self.store, access_key).await?.caller()),
-            None => Ok(Caller::anonymous()),
-        }
     }
 
     /// Looks up and authorizes again, after the settings of the caller or of the bucket changed under a
