@@ -168,7 +168,18 @@ fn transition<R: Read>(step: &mut Step<'_, R>, command: &Command) -> Result<Repl
     }
 }
 
-fn in_session<R: Read>(
+/// Decides a command of a session, and queues its events and replicas.
+pub(crate) fn in_session<R: Read>(
+    step: &mut Step<'_, R>,
+    session: crate::ids::SessionId,
+    command: &SessionCommand,
+) -> Result<Reply, Stop> {
+    let reply = session_transition(step, session, command)?;
+    namespace::outbox::after(step, command, &reply)?;
+    Ok(reply)
+}
+
+fn session_transition<R: Read>(
     step: &mut Step<'_, R>,
     session: crate::ids::SessionId,
     command: &SessionCommand,

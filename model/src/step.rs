@@ -2,6 +2,7 @@
 
 use crate::cluster_time::ClusterTime;
 use crate::codec::{Versioned, decode, encode_at};
+use crate::namespace::outbox::Origin;
 use crate::rejection::Rejection;
 use crate::store::{Change, Column, Direction, KeyRange, Overlay, Read, StoreError, Visit};
 use bytes::Bytes;
@@ -36,6 +37,8 @@ pub struct Step<'a, R> {
     pub at: At,
     /// Format level of the cluster: rows are written, and commands decided, as all its members know.
     pub level: u32,
+    /// The request behind the command, where notifications or replication need it.
+    pub(crate) origin: Option<Origin>,
 }
 
 impl<'a, R: Read> Step<'a, R> {
@@ -45,6 +48,7 @@ impl<'a, R: Read> Step<'a, R> {
             rows: Overlay::new(rows),
             released: 0,
             level,
+            origin: None,
             at,
         }
     }

@@ -92,6 +92,7 @@ pub fn set_versioning<R: Read>(
     }
     if row.versioning != versioning {
         lock::check_suspension(step, row.bucket)?;
+        super::outbox::check_suspension(step, row.bucket)?;
         row.versioning = versioning;
         settings_changed(step, row)?;
     }

@@ -7,7 +7,7 @@ use crate::fat::rows::{CheckoutId, CheckoutPlace, CheckoutRow};
 use crate::ids::BlobId;
 use crate::namespace::lock::Removal;
 use crate::namespace::rows::{BlobRow, BlobStorage, Content, Extent, ManifestRow, VersionEntry, VersionRow};
-use crate::namespace::{authority, bounds, delete, keys, version};
+use crate::namespace::{authority, bounds, delete, keys, outbox, version};
 use crate::rejection::Rejection;
 use crate::step::{ReadRows, Step, Stop};
 use crate::store::{Column, Read, StoreError};
@@ -61,6 +61,14 @@ pub fn release<R: Read>(step: &mut Step<'_, R>, it: &CheckOut) -> Result<Reply, 
         live.as_ref(),
         Removal::at(it.now),
     )?;
+    let change = outbox::Change {
+        key: &it.key,
+        version: row.name,
+        event: outbox::Event::Delete,
+        user: Some(it.actor.user),
+        now: Some(it.now),
+    };
+    outbox::record(step, &bucket, &change)?;
     Ok(Reply::Done)
 }
 

@@ -15,6 +15,8 @@ pub struct BucketFeatures {
     pub lock: Option<lock::BucketLock>,
     /// Its lifecycle rules.
     pub lifecycle: Option<lifecycle::BucketLifecycle>,
+    /// Whether it has notification rules.
+    pub notifies: bool,
 }
 
 pub(crate) fn of_bucket(rows: &impl Read, bucket: BucketId) -> Result<BucketFeatures, StoreError> {
@@ -22,6 +24,7 @@ pub(crate) fn of_bucket(rows: &impl Read, bucket: BucketId) -> Result<BucketFeat
         grants: grants::of_bucket(rows, bucket)?,
         lock: lock::of_bucket(rows, bucket)?,
         lifecycle: lifecycle::of_bucket(rows, bucket)?,
+        notifies: outbox::notifies(rows, bucket)?,
     })
 }
 

@@ -1,0 +1,253 @@
+//! From the change of an object to entries in queues, within the command that makes the change.
+
+use super::ConfigurationKind::{Notification, Replication};
+use super::{DESTINATIONS_MAX, Notice, OutboxProblem, Work, config, queue, replica, target};
+use crate::cluster_time::WallTime;
+use crate::codec::{decode, encode, versioned};
+use crate::command::{Reply, SessionCommand};
+use crate::fat;
+use crate::ids::{UserId, VersionName};
+use crate::namespace::lock::{LockChange, LockCommand};
+use crate::namespace::rows::{BucketRow, VersionEntry};
+use crate::namespace::{FEATURES_LEVEL, version};
+use crate::rejection::Rejection;
+use crate::step::{Step, Stop};
+use crate::store::Read;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+/// The most rows that recording one change writes: an entry and its queue for the event and for each destination, and the version.
+pub const ROWS_PER_RECORD: usize = 2 * (1 + DESTINATIONS_MAX) + 1;
+
+/// What happened to an object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Event {
+    /// It was put.
+    Put,
+    /// It was posted with a form.
+    Post,
+    /// It was made as a copy.
+    Copy,
+    /// It was made of parts.
+    Complete,
+    /// A version or a delete marker was removed for good.
+    Delete,
+    /// It got a delete marker.
+    DeleteMarkerCreated,
+    /// Its tags were set.
+    TaggingPut,
+    /// Its tags were removed.
+    TaggingDelete,
+    /// Its grants were set.
+    AclPut,
+    /// Its retention was set.
+    RetentionPut,
+    /// Its legal hold was set.
+    LegalHoldPut,
+    /// A lifecycle rule removed a version or a delete marker for good.
+    Expired,
+    /// A lifecycle rule gave it a delete marker.
+    ExpiredMarkerCreated,
+    /// A lifecycle rule changed its class.
+    Transition,
+    /// Its replication was given up.
+    ReplicationFailed,
+}
+
+/// A change that has been written.
+#[derive(Clone, Copy, Debug)]
+pub struct Change<'a> {
+    /// The key.
+    pub key: &'a str,
+    /// The version as answers name it: not at all if the bucket never kept old ones.
+    pub version: Option<VersionName>,
+    /// What happened.
+    pub event: Event,
+    /// Who did it; `None`: the store.
+    pub user: Option<UserId>,
+    /// When, if the command tells.
+    pub now: Option<WallTime>,
+}
+
+/// The request that a command comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origin {
+    /// The client's address as one of IPv6.
+    pub address: [u8; 16],
+    /// Its `x-amz-request-id`.
+    pub request_id: u64,
+    /// When its command was made.
+    pub time: WallTime,
+    /// Whether its method is POST.
+    pub is_post: bool,
+    /// Whether another store's replication sent it: what it makes is not replicated on.
+    pub is_replica: bool,
+}
+
+/// A command with its origin, for which the layouts of commands have no place.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Requested {
+    /// Where it comes from.
+    pub origin: Origin,
+    /// Encoded, so that decoding a command never recurses.
+    command: Bytes,
+}
+
+versioned!(SessionCommand);
+
+impl Requested {
+    /// `command`, which is none of the outbox's own, from `origin`.
+    #[must_use]
+    pub fn new(origin: Origin, command: &SessionCommand) -> Self {
+        Self {
+            origin,
+            command: encode(command),
+        }
+    }
+
+    pub(super) fn command(&self) -> Result<SessionCommand, Rejection> {
+        match decode(&self.command) {
+            Ok(SessionCommand::Outbox(_)) | Err(_) => {
+                Err(Rejection::Invalid("not a command of a request".to_owned()))
+            }
+            Ok(command) => Ok(command),
+        }
+    }
+}
+
+/// Records what a command has done, as far as it and its reply tell. Other commands call [`record`] themselves.
+pub(crate) fn after<R: Read>(
+    step: &mut Step<'_, R>,
+    command: &SessionCommand,
+    reply: &Reply,
+) -> Result<(), Stop> {
+    let version = match *reply {
+        _ if step.level < FEATURES_LEVEL => return Ok(()),
+        // An upload that was complete already.
+        Reply::Stored { version, .. } if version.order != step.at.index => return Ok(()),
+        Reply::Stored { name, .. } | Reply::Changed { name, .. } => name,
+        Reply::Deleted {
+            existed,
+            version,
+            delete_marker,
+        } if existed || delete_marker => version,
+        _ => return Ok(()),
+    };
+    let (bucket, actor, key, now, event) = match command {
+        SessionCommand::FinalizeObject(it) => {
+            let is_post = step.origin.is_some_and(|origin| origin.is_post);
+            (
+                it.bucket,
+                it.actor,
+                &it.key,
+                Some(it.now),
+                if is_post { Event::Post } else { Event::Put },
+            )
+        }
+        SessionCommand::CopyObject(it) => (it.target, it.actor, &it.key, Some(it.now), Event::Copy),
+        SessionCommand::CompleteUpload(it) => (it.bucket, it.actor, &it.key, Some(it.now), Event::Complete),
+        SessionCommand::DeleteObject(it) | SessionCommand::Lock(LockCommand::DeleteBypassing(it)) => {
+            let event = match (it.version, version) {
+                (None, Some(_)) => Event::DeleteMarkerCreated,
+                _ => Event::Delete,
+            };
+            (it.bucket, it.actor, &it.key, Some(it.now), event)
+        }
+        SessionCommand::SetObjectTags(it) if it.tags.is_empty() => {
+            (it.bucket, it.actor, &it.key, None, Event::TaggingDelete)
+        }
+        SessionCommand::SetObjectTags(it) => (it.bucket, it.actor, &it.key, None, Event::TaggingPut),
+        SessionCommand::SetObjectAcl {
+            actor, bucket, key, ..
+        } => (*bucket, *actor, key, None, Event::AclPut),
+        SessionCommand::Lock(LockCommand::Change(it)) => {
+            let event = match it.change {
+                LockChange::Retention(..) => Event::RetentionPut,
+                LockChange::LegalHold(_) => Event::LegalHoldPut,
+            };
+            (it.bucket, it.actor, &it.key, None, event)
+        }
+        _ => return Ok(()),
+    };
+    let id = bucket.bucket;
+    if step.origin.is_none()
+        && !config::is_set(step, id, Notification)?
+        && !config::is_set(step, id, Replication)?
+    {
+        return Ok(());
+    }
+    let bucket = config::bucket_row(step, id)?.ok_or(Rejection::NoSuchBucket)?;
+    record(
+        step,
+        &bucket,
+        &Change {
+            key,
+            version,
+            event,
+            user: Some(actor.user),
+            now,
+        },
+    )
+}
+
+/// Queues what the bucket's rules ask for after a change. Without rules it reads only what is in memory.
+///
+/// # Errors
+/// `QueueFull` when there is no room for the event of a user's change. The store's own changes go beyond a queue's limit: there
+/// are only a few for each version that exists.
+pub(crate) fn record<R: Read>(
+    step: &mut Step<'_, R>,
+    bucket: &BucketRow,
+    change: &Change<'_>,
+) -> Result<(), Stop> {
+    notify(step, bucket, change)?;
+    Ok(replica::follow(step, bucket, change)?)
+}
+
+pub(super) fn notify<R: Read>(
+    step: &mut Step<'_, R>,
+    bucket: &BucketRow,
+    change: &Change<'_>,
+) -> Result<(), Stop> {
+    let Change {
+        key,
+        version,
+        event,
+        user,
+        now,
+    } = *change;
+    let rule = config::notification(step, bucket.bucket)?
+        .into_iter()
+        .find(|rule| {
+            rule.events.contains(&event) && key.starts_with(&rule.prefix) && key.ends_with(&rule.suffix)
+        });
+    let Some(rule) = rule else { return Ok(()) };
+    let Some((target, queue)) = target::open(step, rule.target)? else {
+        return Ok(());
+    };
+    if queue.waiting >= target.queue_limit && user.is_some() {
+        return Err(OutboxProblem::QueueFull(target.name).into());
+    }
+    let object = match version::named(step, bucket.bucket, key, version.unwrap_or(VersionName::Null))? {
+        Some(VersionEntry::Object(row)) => Some((row.bytes, row.etag)),
+        _ => None,
+    };
+    let notice = Notice {
+        event,
+        rule: rule.id,
+        bucket_creator: bucket.creator,
+        user,
+        time: now.or(step.origin.map(|origin| origin.time)),
+        origin: step.origin,
+        version,
+        object,
+        sequencer: fat::cluster::epoch(step)?.id(step.at.index),
+    };
+    queue::push(
+        step,
+        (rule.target, queue),
+        (bucket, key),
+        Work::Notify(Box::new(notice)),
+    );
+    Ok(())
+}

@@ -1,0 +1,246 @@
+//! How the replication of a version stands: begun with its entry, ended with that entry's acknowledgement.
+
+use super::record::notify;
+use super::{
+    Change, DESTINATIONS_MAX, Entry, Event, Outcome, ReplicationRule, TargetId, Transfer, Work, config,
+    queue, target,
+};
+use crate::ids::VersionName;
+use crate::namespace::rows::{BucketRow, Metadata, VersionEntry};
+use crate::namespace::version;
+use crate::step::{Step, Stop};
+use crate::store::{Read, StoreError};
+use serde::{Deserialize, Serialize};
+
+/// What a version keeps.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ObjectReplication {
+    /// Whether another store's replication made it.
+    pub is_replica: bool,
+    /// Its replicas, one for each target; the last `DESTINATIONS_MAX`.
+    pub replicas: Vec<Replica>,
+}
+
+/// A version at one target.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Replica {
+    /// Where.
+    pub target: TargetId,
+    /// How it stands.
+    pub state: ReplicaState,
+    /// Its version id there, once it has arrived.
+    pub version: Option<String>,
+}
+
+/// How a replica stands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReplicaState {
+    /// Entries wait, the last of which has this number.
+    Pending(u64),
+    /// It is as the version is.
+    Completed,
+    /// Something of it was given up. Only a resync changes that.
+    Failed,
+}
+
+impl Replica {
+    /// The replica of a version at a target.
+    #[must_use]
+    pub fn of(metadata: &Metadata, target: TargetId) -> Option<&Self> {
+        replicas(metadata).iter().find(|it| it.target == target)
+    }
+}
+
+/// Whether something of a version waits to be replicated.
+#[must_use]
+pub fn is_pending(metadata: &Metadata) -> bool {
+    replicas(metadata)
+        .iter()
+        .any(|it| matches!(it.state, ReplicaState::Pending(_)))
+}
+
+fn replicas(metadata: &Metadata) -> &[Replica] {
+    metadata
+        .extras()
+        .replication
+        .as_ref()
+        .map_or(&[], |it| &it.replicas)
+}
+
+/// Queues what replication has to do after a change. As in S3, removals for good and what lifecycle rules do are not replicated.
+pub(super) fn follow<R: Read>(
+    step: &mut Step<'_, R>,
+    bucket: &BucketRow,
+    change: &Change<'_>,
+) -> Result<(), StoreError> {
+    let part = match change.event {
+        Event::Put | Event::Post | Event::Copy | Event::Complete | Event::DeleteMarkerCreated => None,
+        Event::TaggingPut | Event::TaggingDelete => Some(Transfer::Tags),
+        Event::RetentionPut => Some(Transfer::Retention),
+        Event::LegalHoldPut => Some(Transfer::LegalHold),
+        _ => return Ok(()),
+    };
+    let is_replica = step.origin.is_some_and(|origin| origin.is_replica);
+    let rules = config::replication(step, bucket.bucket)?;
+    if rules.is_empty() && !is_replica {
+        return Ok(());
+    }
+    let name = change.version.unwrap_or(VersionName::Null);
+    let Some(mut entry) = version::named(step, bucket.bucket, change.key, name)? else {
+        return Ok(());
+    };
+    let wanted = match (&mut entry, part) {
+        (VersionEntry::Object(row), Some(part)) => replicas(&row.metadata)
+            .iter()
+            .filter(|it| {
+                it.state != ReplicaState::Failed && rules.iter().any(|rule| rule.target == it.target)
+            })
+            .map(|it| (it.target, part.clone()))
+            .collect(),
+        (entry, _) => {
+            if let VersionEntry::Object(row) = entry {
+                let fresh = is_replica.then(|| ObjectReplication {
+                    is_replica,
+                    replicas: Vec::new(),
+                });
+                row.metadata.change_extras(|it| it.replication = fresh);
+            }
+            if is_replica {
+                Vec::new()
+            } else {
+                transfers(&rules, change.key, entry)
+            }
+        }
+    };
+    send(step, (bucket, change.key), entry, wanted)
+}
+
+/// Where the rules want a version or a delete marker, and how.
+pub(super) fn transfers(
+    rules: &[ReplicationRule],
+    key: &str,
+    entry: &VersionEntry,
+) -> Vec<(TargetId, Transfer)> {
+    let tags: &[(String, String)] = match entry {
+        VersionEntry::Object(row) => &row.metadata.tags,
+        VersionEntry::DeleteMarker(_) => &[],
+    };
+    let (mut decided, mut wanted) = (Vec::new(), Vec::new());
+    for rule in rules {
+        let matches = key.starts_with(&rule.prefix) && rule.tags.iter().all(|tag| tags.contains(tag));
+        if !matches || decided.contains(&rule.target) {
+            continue;
+        }
+        decided.push(rule.target);
+        let transfer = match entry {
+            VersionEntry::DeleteMarker(_) if rule.delete_markers => Transfer::DeleteMarker,
+            VersionEntry::DeleteMarker(_) => continue,
+            VersionEntry::Object(row) => {
+                let kms_key = match &row.metadata.extras().encryption {
+                    None => None,
+                    Some(_) if rule.kms_key.is_some() => rule.kms_key.clone(),
+                    Some(_) => continue,
+                };
+                Transfer::Object {
+                    class: rule.class.clone(),
+                    kms_key,
+                }
+            }
+        };
+        wanted.push((rule.target, transfer));
+    }
+    wanted
+}
+
+/// Queues transfers, and writes the version with how they stand. One for which there is no room has failed.
+pub(super) fn send<R: Read>(
+    step: &mut Step<'_, R>,
+    (bucket, key): (&BucketRow, &str),
+    mut entry: VersionEntry,
+    wanted: Vec<(TargetId, Transfer)>,
+) -> Result<(), StoreError> {
+    let name = match &entry {
+        VersionEntry::Object(row) => row.name(),
+        VersionEntry::DeleteMarker(row) => row.name(),
+    };
+    for (id, transfer) in wanted {
+        let state = match target::open(step, id)? {
+            Some((target, queue)) if queue.waiting < target.queue_limit => ReplicaState::Pending(
+                queue::push(step, (id, queue), (bucket, key), Work::Replicate(name, transfer)),
+            ),
+            Some((_, mut queue)) => {
+                queue.failed = queue.failed.saturating_add(1);
+                queue.last_failure = Some("the queue was full".to_owned());
+                queue::put(step, id, &queue);
+                ReplicaState::Failed
+            }
+            None => ReplicaState::Failed,
+        };
+        if let VersionEntry::Object(row) = &mut entry {
+            let version = Replica::of(&row.metadata, id).and_then(|it| it.version.clone());
+            keep(
+                &mut row.metadata,
+                Replica {
+                    target: id,
+                    state,
+                    version,
+                },
+            );
+        }
+    }
+    match entry {
+        VersionEntry::Object(row) => version::put_back(step, bucket.bucket, key, *row),
+        VersionEntry::DeleteMarker(_) => Ok(()),
+    }
+}
+
+fn keep(metadata: &mut Metadata, replica: Replica) {
+    metadata.change_extras(|extras| {
+        let replicas = &mut extras.replication.get_or_insert_default().replicas;
+        replicas.retain(|it| it.target != replica.target);
+        if replicas.len() >= DESTINATIONS_MAX {
+            replicas.remove(0);
+        }
+        replicas.push(replica);
+    });
+}
+
+/// Notes with its version what became of an entry.
+pub(super) fn settle<R: Read>(
+    step: &mut Step<'_, R>,
+    target: TargetId,
+    (number, entry): (u64, &Entry),
+    outcome: &Outcome,
+) -> Result<(), Stop> {
+    let Work::Replicate(name, _) = entry.work else {
+        return Ok(());
+    };
+    let Some(VersionEntry::Object(mut row)) = version::named(step, entry.bucket, &entry.key, name)? else {
+        return Ok(());
+    };
+    let Some(mut replica) = Replica::of(&row.metadata, target).cloned() else {
+        return Ok(());
+    };
+    if let Outcome::Stored(version) = outcome {
+        replica.version = Some(version.clone());
+    }
+    let has_failed = matches!(outcome, Outcome::Failed(_));
+    if has_failed {
+        replica.state = ReplicaState::Failed;
+    } else if replica.state == ReplicaState::Pending(number) {
+        replica.state = ReplicaState::Completed;
+    }
+    keep(&mut row.metadata, replica);
+    version::put_back(step, entry.bucket, &entry.key, *row)?;
+    if has_failed && let Some(bucket) = config::bucket_row(step, entry.bucket)? {
+        let change = Change {
+            key: &entry.key,
+            version: Some(name),
+            event: Event::ReplicationFailed,
+            user: None,
+            now: None,
+        };
+        notify(step, &bucket, &change)?;
+    }
+    Ok(())
+}
