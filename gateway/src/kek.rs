@@ -1,29 +1,35 @@
-//! The key-encryption key: reading its file, its name and check value, and what is sealed under
-//! it (blobs' data keys, users' secrets). The KEK never leaves this module.
+//! The key-encryption key: reading its file, its name and check value, and what is sealed under it (blobs' data keys,
+//! users' secrets, KMS keys, the KEK before it). No KEK leaves this module unwrapped.
 //!
-//! Formats. The file, which `ullage keygen` makes, holds 32 random bytes as 64 hexadecimal digits and a line end,
-//! mode 0600. From it BLAKE3 `derive_key` makes three values, each under a context of its own: the id (first 8
-//! bytes, big-endian), the check value (32 bytes) and the wrapping key. Whatever is sealed under the KEK is `salt
-//! (24 random bytes) || ciphertext || tag (16)`: AES-256-GCM with an all-zero nonce under the key `BLAKE3
-//! keyed_hash(wrapping key, purpose || salt)`, and the thing it is bound to as associated data. A fresh key per
-//! sealing lifts the bound of 2^32 sealings that random 96-bit nonces would put on a KEK (NIST SP 800-38D, section
-//! 8.3).
+//! The file, which `ullage keygen` makes, holds 32 random bytes as 64 hexadecimal digits and a line end, mode 0600; during a
+//! rotation it has a line for each key. From a key BLAKE3 `derive_key` makes three values, each under a context of its own:
+//! the id (first 8 bytes, big-endian), the check value (32 bytes) and the wrapping key (`wrapping.rs`).
 
-use crate::crypt::{KEY_BYTES, gcm_key};
+mod object_key;
+mod wrapping;
+
+pub use object_key::{CustomerKey, KmsVersion, ObjectKey};
+
+use crate::crypt::{KEY_BYTES, fresh_key};
 use crate::environment::Randomness;
 use crate::error::Error;
-use aws_lc_rs::aead::{Aad, LessSafeKey, NONCE_LEN, Nonce};
 use bytes::Bytes;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, PoisonError, RwLock};
 use ullage_model::ids::{BlobId, KekId};
+use ullage_model::namespace::encryption::EncryptionProblem;
+use ullage_model::namespace::encryption::kek::{KekHistory, SwitchKek};
+use ullage_model::namespace::encryption::kms::KmsKeyId;
+use ullage_model::namespace::encryption::rewrap::Subject;
 use ullage_model::namespace::rows::WrappedKey;
+use ullage_model::rejection::Rejection;
 use ullage_transport::secret_file;
+use wrapping::WrappingKey;
 use zeroize::Zeroizing;
 
-const SALT_BYTES: usize = 24;
-/// Of AES-256-GCM.
-const TAG_BYTES: usize = 16;
 const ID_CONTEXT: &str = "Ullage 2026 key-encryption key: id v1";
 const CHECK_CONTEXT: &str = "Ullage 2026 key-encryption key: check value v1";
 const WRAP_CONTEXT: &str = "Ullage 2026 key-encryption key: wrapping v1";
@@ -31,18 +37,51 @@ const DATA_KEY: &[u8] = b"data key";
 const SECRET: &[u8] = b"user secret";
 const OFFER: &[u8] = b"offer of a release";
 const TOKEN: &[u8] = b"session token";
+const KMS_KEY: &[u8] = b"KMS key";
+const EARLIER_KEK: &[u8] = b"earlier KEK";
 
-/// A key-encryption key.
+/// A gateway's key-encryption keys: the cluster's wraps, all unwrap. Clones share what is learnt of them.
 #[derive(Clone)]
-pub struct Kek {
+pub struct Kek(Arc<Ring>);
+
+struct Ring {
+    /// Those of the file: at least one.
+    held: Vec<Held>,
+    /// Which of them is the cluster's.
+    current: AtomicUsize,
+    /// Those that the cluster had before.
+    earlier: RwLock<BTreeMap<KekId, WrappingKey>>,
+}
+
+struct Held {
     id: KekId,
     check_value: Bytes,
-    wrapping: Zeroizing<[u8; KEY_BYTES]>,
+    wrapping: WrappingKey,
+}
+
+impl Held {
+    fn new(key: &[u8; KEY_BYTES]) -> Self {
+        let id = blake3::derive_key(ID_CONTEXT, key);
+        let mut first = [0; 8];
+        first.copy_from_slice(&id[..8]);
+        Self {
+            id: KekId(u64::from_be_bytes(first)),
+            check_value: Bytes::copy_from_slice(&blake3::derive_key(CHECK_CONTEXT, key)),
+            wrapping: WrappingKey(Zeroizing::new(blake3::derive_key(WRAP_CONTEXT, key))),
+        }
+    }
+
+    fn seal(&self, purpose: &[u8], bound_to: &[u8], plain: &[u8], random: &dyn Randomness) -> WrappedKey {
+        WrappedKey {
+            kek: self.id,
+            bytes: self.wrapping.seal(purpose, bound_to, plain, random),
+        }
+    }
 }
 
 impl fmt::Debug for Kek {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Kek({})", self.id)
+        write!(f, "Kek({})", self.id())
     }
 }
 
@@ -50,84 +89,115 @@ impl Kek {
     /// The KEK made of `key`.
     #[must_use]
     pub fn new(key: &[u8; KEY_BYTES]) -> Self {
-        let id = blake3::derive_key(ID_CONTEXT, key);
-        let mut first = [0; 8];
-        first.copy_from_slice(&id[..8]);
-        Self {
-            id: KekId(u64::from_be_bytes(first)),
-            check_value: Bytes::copy_from_slice(&blake3::derive_key(CHECK_CONTEXT, key)),
-            wrapping: Zeroizing::new(blake3::derive_key(WRAP_CONTEXT, key)),
-        }
+        Self::of(vec![Held::new(key)])
     }
 
-    /// Reads the KEK in `path`.
+    fn of(held: Vec<Held>) -> Self {
+        Self(Arc::new(Ring {
+            held,
+            current: AtomicUsize::new(0),
+            earlier: RwLock::default(),
+        }))
+    }
+
+    /// Reads the keys in `path`.
     ///
     /// # Errors
-    /// When the file cannot be read, may be read by others than its owner, or is not 64 hexadecimal digits.
+    /// When the file cannot be read, may be read by others than its owner, or is not lines of 64 hexadecimal digits.
     pub fn read(path: &Path) -> Result<Self, Error> {
         let text = secret_file::read(path).map_err(Error::Kek)?;
         Self::parse(&text).map_err(|_| {
-            let reason = "not 64 hexadecimal digits, as `ullage keygen` writes them";
+            let reason = "not 64 hexadecimal digits, as `ullage keygen` writes them, on each line";
             Error::Kek(format!("{}: {reason}", path.display()))
         })
     }
 
-    /// The KEK written as 64 hexadecimal digits, white space around them allowed.
+    /// One or more keys of 64 hexadecimal digits, with white space between and around them.
     ///
     /// # Errors
     /// When `text` is anything else.
     pub fn parse(text: &str) -> Result<Self, Error> {
-        let mut key = Zeroizing::new([0; KEY_BYTES]);
-        hex::decode_to_slice(text.trim(), key.as_mut_slice())
-            .map_err(|_| Error::Kek("not 64 hexadecimal digits".to_owned()))?;
-        Ok(Self::new(&key))
+        let read = |digits: &str| {
+            let mut key = Zeroizing::new([0; KEY_BYTES]);
+            hex::decode_to_slice(digits, key.as_mut_slice()).ok()?;
+            Some(Held::new(&key))
+        };
+        let held: Option<Vec<Held>> = text.split_whitespace().map(read).collect();
+        held.filter(|held| !held.is_empty())
+            .map(Self::of)
+            .ok_or_else(|| Error::Kek("not 64 hexadecimal digits".to_owned()))
     }
 
-    /// Its name.
+    /// Name of the key that wraps.
     #[must_use]
     pub fn id(&self) -> KekId {
-        self.id
+        self.current().id
     }
 
     /// What a wrong KEK cannot show; tells nothing about the key.
     #[must_use]
     pub fn check_value(&self) -> &Bytes {
-        &self.check_value
+        &self.current().check_value
     }
 
     /// Wraps a blob's data key, bound to the blob.
     #[must_use]
     pub fn wrap_data_key(&self, blob: BlobId, key: &[u8; KEY_BYTES], random: &dyn Randomness) -> WrappedKey {
-        self.seal(DATA_KEY, &blob.to_bytes(), key, random)
+        self.current().seal(DATA_KEY, &blob.to_bytes(), key, random)
     }
 
-    /// The inverse of [`Kek::wrap_data_key`].
+    /// What is stored of a data key from [`Kek::wrap_data_key`]: wrapped by its object's key, if that has one, and by the KEK
+    /// that is the cluster's by now.
     ///
     /// # Errors
-    /// When it was wrapped by another KEK, for another blob, or was changed.
+    /// As [`Kek::unwrap_data_key`].
+    pub fn wrap_for_object(
+        &self,
+        blob: BlobId,
+        wrapped: &WrappedKey,
+        object: Option<&ObjectKey>,
+        random: &dyn Randomness,
+    ) -> Result<WrappedKey, Error> {
+        match object {
+            None if wrapped.kek == self.id() => Ok(wrapped.clone()),
+            None => self.rewrap(&Subject::Blob(blob), wrapped, random),
+            Some(object) => {
+                let key = self.unwrap_data_key(blob, wrapped, None)?;
+                let inner = object.0.seal(DATA_KEY, &blob.to_bytes(), key.as_slice(), random);
+                Ok(self.current().seal(DATA_KEY, &blob.to_bytes(), &inner, random))
+            }
+        }
+    }
+
+    /// The inverse of [`Kek::wrap_data_key`] and [`Kek::wrap_for_object`].
+    ///
+    /// # Errors
+    /// `CustomerKeyNeeded` when it needs an object key and none is given; else when it was wrapped by other keys, for another
+    /// blob, or was changed.
     pub fn unwrap_data_key(
         &self,
         blob: BlobId,
         wrapped: &WrappedKey,
+        object: Option<&ObjectKey>,
     ) -> Result<Zeroizing<[u8; KEY_BYTES]>, Error> {
         let opened = self.open(DATA_KEY, &blob.to_bytes(), wrapped)?;
-        let mut key = Zeroizing::new([0; KEY_BYTES]);
-        if opened.len() != KEY_BYTES {
-            return Err(Error::Kek(format!(
-                "the wrapped key of {blob} has a wrong length"
-            )));
+        if let Some(key) = WrappingKey::from_slice(&opened) {
+            return Ok(key.0);
         }
-        key.copy_from_slice(&opened);
-        Ok(key)
+        let object = object.ok_or(Rejection::Encryption(EncryptionProblem::CustomerKeyNeeded))?;
+        let key = object.0.open_key(DATA_KEY, &blob.to_bytes(), &opened);
+        key.map(|key| key.0)
+            .ok_or_else(|| Error::Kek(format!("the key of {blob} was not wrapped by its object's key")))
     }
 
     /// Seals a user's secret, bound to its access key.
     #[must_use]
     pub fn seal_secret(&self, access_key: &str, secret: &str, random: &dyn Randomness) -> WrappedKey {
-        self.seal(SECRET, access_key.as_bytes(), secret.as_bytes(), random)
+        self.current()
+            .seal(SECRET, access_key.as_bytes(), secret.as_bytes(), random)
     }
 
-    /// The inverse of [`Kek::seal_secret`].
+    /// The inverse of [`Kek::seal_secret`]. Earlier KEKs open it too, so it must come from the metadata, never from a client.
     ///
     /// # Errors
     /// When it was sealed under another KEK, for another access key, or was changed.
@@ -141,55 +211,46 @@ impl Kek {
     /// Seals an offer to release an object, bound to whom and what it is for.
     #[must_use]
     pub fn seal_offer(&self, bound_to: &[u8], offer: &[u8], random: &dyn Randomness) -> Bytes {
-        self.seal(OFFER, bound_to, offer, random).bytes
+        self.current().seal(OFFER, bound_to, offer, random).bytes
     }
 
     /// The inverse of [`Kek::seal_offer`].
     ///
     /// # Errors
-    /// When it was sealed under another KEK, for somebody or something else, or was changed.
+    /// When it was sealed under no key of the file, for somebody or something else, or was changed.
     pub fn open_offer(&self, bound_to: &[u8], sealed: &Bytes) -> Result<Zeroizing<Vec<u8>>, Error> {
-        let sealed = WrappedKey {
-            kek: self.id,
-            bytes: sealed.clone(),
-        };
-        self.open(OFFER, bound_to, &sealed)
+        self.open_from_client(OFFER, bound_to, sealed)
     }
 
     /// Seals a token that a client keeps, bound to whom it is for.
     #[must_use]
     pub fn seal_token(&self, bound_to: &[u8], token: &[u8], random: &dyn Randomness) -> Bytes {
-        self.seal(TOKEN, bound_to, token, random).bytes
+        self.current().seal(TOKEN, bound_to, token, random).bytes
     }
 
     /// The inverse of [`Kek::seal_token`].
     ///
     /// # Errors
-    /// When it was sealed under another KEK, for somebody else, or was changed.
+    /// When it was sealed under no key of the file, for somebody else, or was changed.
     pub fn open_token(&self, bound_to: &[u8], sealed: &[u8]) -> Result<Zeroizing<Vec<u8>>, Error> {
-        let sealed = WrappedKey {
-            kek: self.id,
-            bytes: Bytes::copy_from_slice(sealed),
-        };
-        self.open(TOKEN, bound_to, &sealed)
+        self.open_from_client(TOKEN, bound_to, sealed)
     }
 
-    fn seal(&self, purpose: &[u8], bound_to: &[u8], plain: &[u8], random: &dyn Randomness) -> WrappedKey {
-        let mut bytes = Vec::with_capacity(SALT_BYTES + plain.len() + TAG_BYTES);
-        bytes.resize(SALT_BYTES, 0);
-        random.fill(&mut bytes);
-        let key = self.sealing_key(purpose, &bytes);
-        bytes.extend_from_slice(plain);
-        let tag = key.seal_in_place_separate_tag(nonce(), Aad::from(bound_to), &mut bytes[SALT_BYTES..]);
-        // AES-256-GCM refuses only inputs beyond 64 GiB.
-        let Ok(tag) = tag else {
-            panic!("AES-256-GCM refused {} bytes", plain.len())
-        };
-        bytes.extend_from_slice(tag.as_ref());
-        WrappedKey {
-            kek: self.id,
-            bytes: Bytes::from(bytes),
-        }
+    /// Fresh material for a version of a KMS key.
+    pub(crate) fn new_kms_version(&self, key: KmsKeyId, random: &dyn Randomness) -> WrappedKey {
+        self.current()
+            .seal(KMS_KEY, &key.0, fresh_key(random).as_slice(), random)
+    }
+
+    /// Opens what [`Kek::new_kms_version`] made.
+    pub(crate) fn open_kms_version(&self, key: KmsKeyId, material: &WrappedKey) -> Result<KmsVersion, Error> {
+        WrappingKey::from_slice(&self.open(KMS_KEY, &key.0, material)?)
+            .map(KmsVersion)
+            .ok_or_else(changed)
+    }
+
+    fn current(&self) -> &Held {
+        &self.0.held[self.0.current.load(Ordering::Relaxed)]
     }
 
     fn open(
@@ -198,35 +259,108 @@ impl Kek {
         bound_to: &[u8],
         sealed: &WrappedKey,
     ) -> Result<Zeroizing<Vec<u8>>, Error> {
-        if sealed.kek != self.id {
-            return Err(Error::Kek(format!(
-                "sealed under {}, not under {}",
-                sealed.kek, self.id
-            )));
+        let open = |key: &WrappingKey| key.open(purpose, bound_to, &sealed.bytes).ok_or_else(changed);
+        if let Some(held) = self.0.held.iter().find(|held| held.id == sealed.kek) {
+            return open(&held.wrapping);
         }
-        let plain_bytes = sealed.bytes.len().checked_sub(SALT_BYTES + TAG_BYTES);
-        let Some(plain_bytes) = plain_bytes else {
-            return Err(Error::Kek("what was sealed under it is too short".to_owned()));
-        };
-        let (salt, rest) = sealed.bytes.split_at(SALT_BYTES);
-        let (ciphertext, tag) = rest.split_at(plain_bytes);
-        let mut plain = Zeroizing::new(vec![0; plain_bytes]);
-        self.sealing_key(purpose, salt)
-            .open_separate_gather(nonce(), Aad::from(bound_to), ciphertext, tag, &mut plain)
-            .map_err(|_| Error::Kek("what was sealed under it was changed".to_owned()))?;
-        Ok(plain)
+        let earlier = self.0.earlier.read().unwrap_or_else(PoisonError::into_inner);
+        let unknown = || Error::Kek(format!("sealed under {}, not under {}", sealed.kek, self.id()));
+        earlier.get(&sealed.kek).ok_or_else(unknown).and_then(open)
     }
 
-    fn sealing_key(&self, purpose: &[u8], salt: &[u8]) -> LessSafeKey {
-        let mut hasher = blake3::Hasher::new_keyed(&self.wrapping);
-        hasher.update(purpose).update(salt);
-        let key = Zeroizing::new(*hasher.finalize().as_bytes());
-        gcm_key(&key)
+    /// A key that was taken out of the file may have leaked: what clients bring is not believed under it.
+    fn open_from_client(
+        &self,
+        purpose: &[u8],
+        bound_to: &[u8],
+        sealed: &[u8],
+    ) -> Result<Zeroizing<Vec<u8>>, Error> {
+        self.0
+            .held
+            .iter()
+            .find_map(|held| held.wrapping.open(purpose, bound_to, sealed))
+            .ok_or_else(changed)
     }
 }
 
-fn nonce() -> Nonce {
-    Nonce::assume_unique_for_key([0; NONCE_LEN])
+/// Rotation.
+impl Kek {
+    /// Names and check values of the keys of the file.
+    pub(crate) fn held(&self) -> Vec<(KekId, Bytes)> {
+        self.0
+            .held
+            .iter()
+            .map(|held| (held.id, held.check_value.clone()))
+            .collect()
+    }
+
+    /// The first key of the file that has never been the cluster's.
+    pub(crate) fn next_id(&self) -> Option<KekId> {
+        self.next().map(|next| next.id)
+    }
+
+    /// The command that makes that key the cluster's.
+    pub(crate) fn switch(&self, random: &dyn Randomness) -> Option<SwitchKek> {
+        let (current, next) = (self.current(), self.next()?);
+        Some(SwitchKek {
+            from: current.id,
+            wrapped: next.seal(
+                EARLIER_KEK,
+                &current.id.0.to_be_bytes(),
+                current.wrapping.0.as_slice(),
+                random,
+            ),
+            check_value: next.check_value.clone(),
+        })
+    }
+
+    /// Wraps with the cluster's KEK from now on, and unwraps with those before it too.
+    ///
+    /// # Errors
+    /// `WrongKek` if the file does not have it.
+    pub(crate) fn adopt(&self, history: &KekHistory) -> Result<(), Error> {
+        let current = self.0.held.iter().position(|held| held.id == history.current);
+        let current = current.ok_or_else(|| Error::WrongKek(self.id()))?;
+        let (mut key, mut opened) = (self.0.held[current].wrapping.clone(), BTreeMap::new());
+        for (id, wrapped) in history.earlier.iter().rev() {
+            key = key
+                .open_key(EARLIER_KEK, &id.0.to_be_bytes(), &wrapped.bytes)
+                .ok_or_else(changed)?;
+            opened.insert(*id, key.clone());
+        }
+        let mut earlier = self.0.earlier.write().unwrap_or_else(PoisonError::into_inner);
+        *earlier = opened;
+        self.0.current.store(current, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// The same, wrapped by the cluster's KEK. What an object key wraps inside stays as it is.
+    pub(crate) fn rewrap(
+        &self,
+        subject: &Subject,
+        wrapped: &WrappedKey,
+        random: &dyn Randomness,
+    ) -> Result<WrappedKey, Error> {
+        let (purpose, bound_to) = match subject {
+            Subject::Blob(blob) => (DATA_KEY, blob.to_bytes().to_vec()),
+            Subject::Secret(name) => (SECRET, name.as_bytes().to_vec()),
+            Subject::KmsKey(key) => (KMS_KEY, key.0.to_vec()),
+        };
+        let plain = self.open(purpose, &bound_to, wrapped)?;
+        Ok(self.current().seal(purpose, &bound_to, &plain, random))
+    }
+
+    fn next(&self) -> Option<&Held> {
+        let earlier = self.0.earlier.read().unwrap_or_else(PoisonError::into_inner);
+        self.0
+            .held
+            .iter()
+            .find(|held| held.id != self.id() && !earlier.contains_key(&held.id))
+    }
+}
+
+fn changed() -> Error {
+    Error::Kek("what was sealed under it was changed".to_owned())
 }
 
 #[cfg(test)]
@@ -249,11 +383,14 @@ mod tests {
     fn data_keys_open_only_for_their_blob_under_their_kek() {
         let kek = Kek::new(&[1; KEY_BYTES]);
         let wrapped = kek.wrap_data_key(blob(1), &[9; KEY_BYTES], &SystemRandomness);
-        assert_eq!(*kek.unwrap_data_key(blob(1), &wrapped).unwrap(), [9; KEY_BYTES]);
-        assert!(kek.unwrap_data_key(blob(2), &wrapped).is_err());
+        assert_eq!(
+            *kek.unwrap_data_key(blob(1), &wrapped, None).unwrap(),
+            [9; KEY_BYTES]
+        );
+        assert!(kek.unwrap_data_key(blob(2), &wrapped, None).is_err());
         assert!(
             Kek::new(&[2; KEY_BYTES])
-                .unwrap_data_key(blob(1), &wrapped)
+                .unwrap_data_key(blob(1), &wrapped, None)
                 .is_err()
         );
         for at in 0..wrapped.bytes.len() {
@@ -261,7 +398,7 @@ mod tests {
             let mut bytes = changed.bytes.to_vec();
             bytes[at] ^= 1;
             changed.bytes = Bytes::from(bytes);
-            assert!(kek.unwrap_data_key(blob(1), &changed).is_err(), "byte {at}");
+            assert!(kek.unwrap_data_key(blob(1), &changed, None).is_err(), "byte {at}");
         }
     }
 
@@ -271,7 +408,7 @@ mod tests {
         let sealed = kek.seal_secret("AKIA1", "very secret", &SystemRandomness);
         assert_eq!(kek.open_secret("AKIA1", &sealed).unwrap().as_str(), "very secret");
         assert!(kek.open_secret("AKIA2", &sealed).is_err());
-        let as_key = kek.unwrap_data_key(blob(1), &sealed);
+        let as_key = kek.unwrap_data_key(blob(1), &sealed, None);
         assert!(as_key.is_err(), "purposes are apart");
     }
 

@@ -1,6 +1,7 @@
 //! Keeps the gateway's session alive: opens it, renews it, opens another one when it was lost, looks after its
 //! leases and tells what is left over.
 
+use crate::cluster::kek_rotation;
 use crate::cluster::rooms::{LeaseDuty, Rooms};
 use crate::cluster::session::{GatewayContext, Session, View};
 use crate::error::Error;
@@ -16,9 +17,7 @@ use ullage_model::fat::rows::LeaseState;
 use ullage_model::ids::{LeaseId, VendorId};
 use ullage_model::limits::{COPIES_PER_BATCH, LEASE_MS};
 use ullage_model::rejection::Rejection;
-use ullage_model::wire::metad::{
-    MetadError, OpenSessionRequest, RenewSessionReply, RenewSessionRequest, ReportDamagedRequest,
-};
+use ullage_model::wire::metad::{MetadError, RenewSessionReply, RenewSessionRequest, ReportDamagedRequest};
 
 /// Holds the present session and runs what keeps it.
 #[derive(Debug)]
@@ -411,15 +410,7 @@ async fn open_session(
     gateway: &str,
     wake: &Arc<Notify>,
 ) -> Result<Arc<Session>, Error> {
-    let request = OpenSessionRequest {
-        gateway: gateway.to_owned(),
-        kek: context.kek.id(),
-        kek_value: context.kek.check_value().clone(),
-    };
-    let opened = context.metad.open_session(request).await?;
-    if opened.kek_value != *context.kek.check_value() {
-        return Err(Error::WrongKek(context.kek.id()));
-    }
+    let (opened, kek) = kek_rotation::open_session(context, gateway).await?;
     let request = RenewSessionRequest {
         session: opened.session,
         acknowledged_below: 1,
@@ -432,6 +423,7 @@ async fn open_session(
     let view = View::of(reply, asked_at, context.clock.monotonic());
     let session = Session::new(Arc::clone(context), &opened, view, Arc::clone(wake));
     session.readers.observe(index);
+    Box::pin(kek_rotation::learn(&context.kek, &session, kek)).await?;
     context.metrics.sessions.inc();
     tracing::info!(session = %session.id, cluster = %session.cluster, "session opened");
     Ok(Arc::new(session))

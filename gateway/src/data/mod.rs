@@ -4,6 +4,7 @@
 pub mod chunker;
 pub mod engine;
 pub mod get;
+mod object_keys;
 pub(crate) mod path_probes;
 pub mod proof;
 pub mod put;

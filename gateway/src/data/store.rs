@@ -5,6 +5,7 @@
 //! are fresh now, look up, authorize and try again (within bounds).
 
 use crate::cluster::agent_client::AgentClient;
+use crate::cluster::kek_rotation;
 use crate::cluster::metad_client::MetadClient;
 use crate::cluster::paths::{PathTable, PathView};
 use crate::cluster::session::{GatewayContext, View};
@@ -149,6 +150,10 @@ impl Store {
                 context,
             });
             let tasks = vec![
+                tokio::spawn(kek_rotation::follow(
+                    engine.context.kek.clone(),
+                    Arc::clone(&keeper),
+                )),
                 tokio::spawn(keeper.run()),
                 tokio::spawn(Engine::watch_memory(Arc::clone(&engine))),
                 tokio::spawn(path_probes::run(Arc::clone(&engine))),

@@ -205,8 +205,8 @@ async fn what_cannot_be_copied_is_refused_with_s3s_words() {
         (
             "from/key",
             &[("x-amz-copy-source-server-side-encryption-customer-key", "k")],
-            501,
-            "NotImplemented",
+            400,
+            "InvalidArgument",
         ),
     ] {
         copy(&client, "/goal/key", source, headers)

@@ -605,7 +605,7 @@ async fn headers_that_say_nothing_to_an_operation_are_ignored_and_others_never()
             "GET",
             target,
             ("x-amz-server-side-encryption-customer-algorithm", "AES256"),
-            501,
+            400,
         ),
         ("PUT", target, ("x-amz-object-lock-mode", "GOVERNANCE"), 501),
         ("PUT", target, ("x-amz-write-offset-bytes", "5"), 501),

@@ -382,8 +382,8 @@ async fn parts_that_cannot_be_copied_are_refused_with_s3s_words() {
         ),
         (
             [("x-amz-copy-source-server-side-encryption-customer-key", "k")],
-            501,
-            "NotImplemented",
+            400,
+            "InvalidArgument",
         ),
     ] {
         let refused = copy_part(&client, part, "from/key", &headers).await;

@@ -65,6 +65,9 @@ pub fn check_metadata(metadata: &Metadata) -> Result<(), Rejection> {
             bytes(&metadata.user)
         )));
     }
+    if let Some(encryption) = &metadata.extras().encryption {
+        encryption.check_bounds()?;
+    }
     check_tags(&metadata.tags)
 }
 

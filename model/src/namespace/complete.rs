@@ -276,6 +276,10 @@ pub fn complete<R: Read>(step: &mut Step<'_, R>, complete: &CompleteUpload) -> R
         checksum: complete.checksum.clone(),
         content: own(step, manifest, row),
     };
+    // A repeated complete is checked and answered by it.
+    upload
+        .metadata
+        .change_extras(|kept| kept.encryption.clone_from(&new.metadata.extras().encryption));
     let name = bucket_row.versioning.shown(new.name());
     let (version, etag, checksum) = (new.version, new.etag, new.checksum.clone());
     cleared.put(step, new)?;

@@ -3,10 +3,9 @@
 //! and headers that S3 has for the operation and this gateway does not do, which are in the operation's row.
 
 use super::conditions;
-use super::error::{ErrorCode, Result, S3Error};
+use super::error::{Result, S3Error};
 use super::head::Head;
 use super::operations::Operation;
-use super::operations::headers::ENCRYPTION;
 use super::route::{is_distinguishing, route};
 use crate::api::reservations::RESERVATION_HEADER;
 use http::Method;
@@ -25,7 +24,7 @@ const WRITING_ELSEWHERE: [&str; 4] = ["append", "compose", "modify", "truncate"]
 /// Refuses parameters and headers that act and are not offered.
 ///
 /// # Errors
-/// NotImplemented naming the field; InvalidArgument for an encryption that S3 does not have.
+/// NotImplemented naming the field.
 pub(super) fn check(head: &Head<'_>, operation: &Operation) -> Result<()> {
     let changes = !matches!(*head.method(), Method::GET | Method::HEAD);
     for (name, value) in head.query() {
@@ -83,10 +82,6 @@ fn check_header(operation: &Operation, name: &str, value: &[u8]) -> Result<()> {
     let is_done_anyway = |harmless: &&str| value.eq_ignore_ascii_case(harmless.as_bytes());
     if value.is_empty() || header.unless.iter().any(is_done_anyway) {
         return Ok(());
-    }
-    if name == ENCRYPTION && !matches!(value, b"aws:kms" | b"aws:kms:dsse" | b"aws:fsx") {
-        let message = ErrorCode::InvalidEncryptionAlgorithmError.default_message();
-        return Err(S3Error::argument(name, &String::from_utf8_lossy(value), message));
     }
     Err(S3Error::header_not_offered(name))
 }

@@ -298,6 +298,7 @@ impl Api for S3Api {
         };
         let Some((answer, body)) = in_time(&mut work, &progress, self.shared.answer_patience).await else {
             let mut response = Reply::late()
+                .with_encryption(progress.encryption())
                 .into_http(&parts.method, &ids)
                 .map(AnswerBody::whole);
             self.add_cors_headers(&parts, &mut response).await;

@@ -79,9 +79,7 @@ fn what_acts_and_is_not_offered_is_refused() {
         ("x-amz-website-redirect-location", "/x"),
         ("x-amz-object-lock-mode", "GOVERNANCE"),
         ("x-amz-object-lock-legal-hold", "ON"),
-        ("x-amz-server-side-encryption", "aws:kms"),
-        ("x-amz-server-side-encryption-aws-kms-key-id", "k"),
-        ("x-amz-server-side-encryption-customer-algorithm", "AES256"),
+        ("x-amz-server-side-encryption", "aws:kms:dsse"),
         ("x-amz-write-offset-bytes", "0"),
         ("x-amz-object-lock-event-hold", "ON"),
         ("x-amz-account-id", "1"),
@@ -125,7 +123,7 @@ fn what_acts_and_is_not_offered_is_refused() {
         ("HEAD", "/buck/k"),
         ("PUT", "/buck/k?partNumber=1&uploadId=u"),
     ] {
-        check_refused(method, target, &[length, key], ErrorCode::NotImplemented);
+        check_refused(method, target, &[length, key], ErrorCode::InvalidArgument);
     }
     check_refused(
         "DELETE",
@@ -455,7 +453,8 @@ fn multipart_uploads() {
         part.typed::<UploadPart>(),
         UploadPart {
             upload: upload(),
-            part_number: 10_000
+            part_number: 10_000,
+            customer_key: None,
         }
     );
     for number in ["0", "10001", "+1", "x", ""] {

@@ -14,7 +14,9 @@ use crate::cluster::readers::Reader;
 use crate::cluster::session::Session;
 use crate::crypt::BlobKey;
 use crate::data::engine::Engine;
+use crate::data::object_keys::ReadKey;
 use crate::error::Error;
+use crate::kek::ObjectKey;
 use crate::limits::{PRESSURE_LOOK, READ_AHEAD_CHUNKS, SEGMENT_BYTES, SEGMENTS_IN_FLIGHT, SENT_COPIED_BYTES};
 use crate::memory::Reservation;
 use bytes::Bytes;
@@ -107,6 +109,7 @@ pub struct Object {
     name: ObjectName,
     reading: Reading,
     spans: Vec<LocatedSpan>,
+    object_key: ReadKey,
 }
 
 /// A read registered with a session.
@@ -177,6 +180,7 @@ pub async fn open(
         // What is read on is this version, whatever becomes current.
         name.version = Some(answer.version.name());
         Object {
+            object_key: ReadKey::of(&answer.version.metadata),
             version_name: versioning.shown(answer.version.name()),
             version: answer.version,
             part: answer.part,
@@ -189,6 +193,11 @@ pub async fn open(
 }
 
 impl Object {
+    /// Gives it its object key, without which an SSE-C object cannot be read.
+    pub fn unlock(&mut self, key: ObjectKey) {
+        self.object_key = ReadKey::Open(key);
+    }
+
     /// Where the first of the bytes are that were named when it was opened.
     #[must_use]
     pub fn spans(&self) -> &[LocatedSpan] {
@@ -208,6 +217,7 @@ impl Object {
             name: self.name,
             reading: self.reading,
             locator,
+            object_key: self.object_key,
             key: None,
             scheduled: first,
             delivered: first,
@@ -228,6 +238,7 @@ pub struct ObjectStream {
     name: ObjectName,
     reading: Reading,
     locator: Locator,
+    object_key: ReadKey,
     key: Option<Arc<BlobKey>>,
     /// Everything before was scheduled.
     scheduled: u64,
@@ -309,6 +320,9 @@ impl ObjectStream {
                 self.delivered += piece.len() as u64;
                 return Ok(piece);
             }
+            self.object_key
+                .open(&self.engine.context.kek, &self.reading.session)
+                .await?;
             self.schedule().await?;
             let window = &self.window;
             match std::future::poll_fn(|cx| window.poll_next(cx)).await {
@@ -531,11 +545,11 @@ impl ObjectStream {
         match &self.key {
             Some(key) if key.blob() == extent.blob => Ok(Arc::clone(key)),
             _ => {
-                let key = self
-                    .engine
-                    .context
-                    .kek
-                    .unwrap_data_key(extent.blob, &extent.key)?;
+                let key = self.engine.context.kek.unwrap_data_key(
+                    extent.blob,
+                    &extent.key,
+                    self.object_key.get(),
+                )?;
                 let key = Arc::new(BlobKey::new(extent.blob, &key));
                 self.key = Some(Arc::clone(&key));
                 Ok(key)

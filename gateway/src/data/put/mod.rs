@@ -17,6 +17,7 @@ mod weigh;
 use crate::data::chunker::{Chunker, SealedChunk};
 use crate::data::engine::Engine;
 use crate::error::Error;
+use crate::kek::ObjectKey;
 use crate::limits::{
     BODY_BYTES_PER_S_MIN, BODY_IDLE, BODY_IDLE_PRESSED, CHUNKS_IN_FLIGHT, PRESSURE_LOOK, SLICE_AGE,
     STALE_SETTINGS_RETRIES,
@@ -52,6 +53,11 @@ pub trait Upload: Send {
     /// settings changed under the decision: the caches are fresh then, and the caller looks up and authorizes
     /// anew.
     fn finish(&mut self, stale: bool) -> impl Future<Output = Result<Self::Finish, Self::Refusal>> + Send;
+
+    /// The key of the object, if it has one of its own. Asked after each [`Upload::finish`].
+    fn object_key(&self) -> Option<&ObjectKey> {
+        None
+    }
 }
 
 /// Why a body was not stored.
@@ -170,6 +176,7 @@ async fn finish_upload<U: Upload>(
     content: &mut Content,
 ) -> Result<<U::Finish as Finish>::Done, PutError<U::Refusal>> {
     for _ in 0..STALE_SETTINGS_RETRIES {
+        plan.wrap_key(engine, upload.object_key())?;
         match finalize(engine, plan, &finish, content).await {
             Err(Error::StaleSettings) => {}
             other => return Ok(other?),
@@ -178,6 +185,7 @@ async fn finish_upload<U: Upload>(
         refresh_class(engine, plan).await?;
         finish = upload.finish(true).await.map_err(PutError::Refused)?;
     }
+    plan.wrap_key(engine, upload.object_key())?;
     Ok(finalize(engine, plan, &finish, content).await?)
 }
 

@@ -5,6 +5,7 @@ use crate::cluster::session::Session;
 use crate::data::chunker::Chunker;
 use crate::data::engine::Engine;
 use crate::error::Error;
+use crate::kek::ObjectKey;
 use crate::memory::Reservation;
 use std::sync::Arc;
 use ullage_model::fat::rows::ClassRow;
@@ -48,8 +49,10 @@ pub struct Plan {
     pub class: Arc<ClassRow>,
     /// The blob.
     pub blob: BlobId,
-    /// The blob's key, wrapped.
+    /// The blob's key as it is to be stored.
     pub key: WrappedKey,
+    /// The same, wrapped by the KEK alone.
+    data_key: WrappedKey,
     /// Plaintext bytes up to which it is inlined; 0 = not at all.
     pub inline_bytes: u64,
     /// For tracing only.
@@ -95,6 +98,7 @@ impl Plan {
             may_leave: request.reserved.is_some_and(|under| !under.is_named),
             class: Arc::clone(class),
             blob: blob_key.blob(),
+            data_key: key.clone(),
             key,
             inline_bytes,
             request_id: request.request_id,
@@ -104,6 +108,15 @@ impl Plan {
         };
         let chunker = Chunker::new(blob_key, plan.class.chunk_bytes);
         Ok((plan, chunker))
+    }
+
+    /// Wraps the blob's key for its object. That is done last, as the bucket's default or the KEK may change under a body.
+    pub(super) fn wrap_key(&mut self, engine: &Engine, object: Option<&ObjectKey>) -> Result<(), Error> {
+        let context = &engine.context;
+        self.key = context
+            .kek
+            .wrap_for_object(self.blob, &self.data_key, object, &*context.random)?;
+        Ok(())
     }
 
     /// The same outside of the reservation, if the body may leave it for this `error`: it has ended, or is another user's. One that is

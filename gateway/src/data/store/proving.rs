@@ -5,6 +5,7 @@ use super::Store;
 use crate::cluster::session::Session;
 use crate::data::proof::is_signed;
 use crate::error::Error;
+use crate::kek::ObjectKey;
 
 use futures::future::join_all;
 use std::collections::BTreeMap;
@@ -121,12 +122,12 @@ impl Store {
     ///
     /// # Errors
     /// When this gateway does not have the key that it is wrapped with.
-    pub fn data_key(&self, extent: &Extent) -> Result<(BlobId, [u8; 32]), Error> {
+    pub fn data_key(&self, extent: &Extent, object: Option<&ObjectKey>) -> Result<(BlobId, [u8; 32]), Error> {
         let key = self
             .engine
             .context
             .kek
-            .unwrap_data_key(extent.blob, &extent.key)?;
+            .unwrap_data_key(extent.blob, &extent.key, object)?;
         Ok((extent.blob, *key))
     }
 }

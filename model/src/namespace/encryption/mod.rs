@@ -1,43 +1,240 @@
-//! Keys, and how objects are encrypted.
+//! Keys, and how objects are encrypted. Every key here is wrapped: only gateways can open one.
 
-use crate::command::Reply;
-use crate::ids::SessionId;
+pub mod kek;
+pub mod kms;
+pub mod rewrap;
+
+use crate::cluster_time::WallTime;
+use crate::command::{Actor, BucketRef, Reply, Seen};
+use crate::ids::{KekId, SessionId, VersionName};
+use crate::limits::WRAPPED_KEY_BYTES_MAX;
+use crate::namespace::lock::{self, Removal};
+use crate::namespace::rows::WrappedKey;
+use crate::namespace::{authority, bounds, version};
+use crate::rejection::Rejection;
 use crate::step::{Step, Stop};
 use crate::store::{Read, StoreError};
+use bytes::Bytes;
+use kek::{KekHistory, KekStatus, SwitchKek};
+use kms::{KmsKey, KmsKeyId, KmsKeyName};
+use rewrap::{Cursor, RewrapPage, Rewrapped};
 use serde::{Deserialize, Serialize};
 
-/// Changes.
+/// Bytes of an encryption context as clients send it, in base64.
+pub const CONTEXT_BYTES_MAX: usize = 4096;
+/// Bytes of what names a KMS key (AWS KMS API reference, "KeyId").
+pub const KEY_NAME_BYTES_MAX: usize = 2048;
+
+/// What a version keeps that has a key of its own, its *object key*. The data keys of its blobs are wrapped by that
+/// first, and by the KEK then.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum EncryptionCommand {}
+pub enum ObjectEncryption {
+    /// SSE-C.
+    Customer {
+        /// The object key, wrapped by a key that comes with each request and is stored nowhere.
+        object_key: Bytes,
+    },
+    /// SSE-KMS.
+    Kms(KmsEncryption),
+}
+
+/// See [`ObjectEncryption::Kms`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KmsEncryption {
+    /// The KMS key.
+    pub key: KmsKeyId,
+    /// Which version of it, from 1.
+    pub version: u32,
+    /// What answers call the key: at most [`KEY_NAME_BYTES_MAX`].
+    pub name: String,
+    /// The client's encryption context, empty if there is none: at most [`CONTEXT_BYTES_MAX`].
+    pub context: String,
+    /// Whether a bucket key was asked for. It is told to readers and changes nothing else.
+    pub bucket_key: bool,
+    /// The object key, wrapped by that version of the KMS key and bound to the context.
+    pub object_key: Bytes,
+}
+
+impl ObjectEncryption {
+    pub(crate) fn check_bounds(&self) -> Result<(), Rejection> {
+        let is_bounded = match self {
+            Self::Customer { object_key } => object_key.len() <= WRAPPED_KEY_BYTES_MAX,
+            Self::Kms(kms) => {
+                kms.object_key.len() <= WRAPPED_KEY_BYTES_MAX
+                    && kms.name.len() <= KEY_NAME_BYTES_MAX
+                    && kms.context.len() <= CONTEXT_BYTES_MAX
+            }
+        };
+        is_bounded.then_some(()).ok_or_else(|| {
+            Rejection::Invalid("an object key, its name or its context is too long".to_owned())
+        })
+    }
+}
+
+/// Changes. They answer `Reply::Done` unless they say otherwise.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum EncryptionCommand {
+    /// Makes a KMS key with its first version.
+    CreateKey(KmsKey, WrappedKey),
+    /// Gives a KMS key another version, which new objects use from now on.
+    RotateKey(KmsKeyId, WrappedKey),
+    /// Enables or disables a KMS key.
+    SetKeyEnabled(KmsKeyId, bool),
+    /// Puts a version under another KMS key. Answers `Reply::Changed`.
+    UpdateObject(Box<UpdateEncryption>),
+    /// Says which KEK the session's gateway holds and does not wrap with yet, if any.
+    AnnounceKek(Option<KekId>),
+    /// Makes another KEK the cluster's.
+    SwitchKek(SwitchKek),
+    /// Replaces what earlier KEKs wrapped in a page of rows.
+    Rewrap(Box<Rewrapped>),
+}
+
+/// See [`EncryptionCommand::UpdateObject`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpdateEncryption {
+    /// Who.
+    pub actor: Actor,
+    /// The bucket as decided under.
+    pub bucket: BucketRef,
+    /// The key.
+    pub key: String,
+    /// The version; `None` for the current one.
+    pub version: Option<VersionName>,
+    /// What the gateway saw of that version.
+    pub seen: Seen,
+    /// How it was encrypted then. If it had an object key, `to` wraps the same one.
+    pub from: Option<KmsEncryption>,
+    /// How it is from now on.
+    pub to: KmsEncryption,
+    /// By the gateway's clock.
+    pub now: WallTime,
+}
 
 /// What changes answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EncryptionReply {}
 
-/// Why a change was refused.
+/// Why a change, or the use of a key, was refused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum EncryptionProblem {}
+pub enum EncryptionProblem {
+    /// No KMS key has this name.
+    #[error(
+        "there is no KMS key {0}; `ullage admin kms list` shows the keys, `ullage admin kms create` makes one"
+    )]
+    NoSuchKey(String),
+    /// The account has a KMS key of this alias.
+    #[error("the account has a KMS key alias/{0} already")]
+    KeyExists(String),
+    /// This KMS key is disabled.
+    #[error("the KMS key {0} is disabled; `ullage admin kms enable` makes it usable again")]
+    KeyDisabled(KmsKeyId),
+    /// An object cannot be read without its customer's key.
+    #[error("the object is encrypted with a key that only its owner has (SSE-C)")]
+    CustomerKeyNeeded,
+    /// The gateway of this name could not read what the new KEK wraps.
+    #[error(
+        "the gateway {0} does not hold the new key-encryption key: add it to its kek_file and restart it, or, if it has \
+         stopped, try again in a minute"
+    )]
+    GatewayLacksKek(String),
+    /// Somebody else has taken this step of a rotation.
+    #[error("the rotation has moved on meanwhile")]
+    Overtaken,
+}
+
+impl From<EncryptionProblem> for Stop {
+    fn from(problem: EncryptionProblem) -> Self {
+        Rejection::Encryption(problem).into()
+    }
+}
 
 /// Questions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum EncryptionQuery {}
+pub enum EncryptionQuery {
+    /// A KMS key with this version of it; `None`: the newest.
+    Key(KmsKeyName, Option<u32>),
+    /// All KMS keys.
+    Keys,
+    /// The KEKs that the cluster has had.
+    KekHistory,
+    /// How a rotation of the KEK stands.
+    KekStatus,
+    /// What other KEKs than this one wrap in the next rows.
+    ToRewrap(KekId, Cursor),
+}
+
+impl EncryptionQuery {
+    pub(crate) fn reads_many_rows(&self) -> bool {
+        !matches!(self, Self::Key(..) | Self::KekHistory)
+    }
+}
 
 /// Their answers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum EncryptionAnswer {}
+pub enum EncryptionAnswer {
+    /// The key and the material of the version, if there are both.
+    Key(Option<(KmsKey, WrappedKey)>),
+    /// In the order of their ids.
+    Keys(Vec<KmsKey>),
+    /// `None` if the KEK was never rotated.
+    KekHistory(Option<KekHistory>),
+    /// See [`EncryptionQuery::KekStatus`].
+    KekStatus(KekStatus),
+    /// See [`EncryptionQuery::ToRewrap`].
+    ToRewrap(RewrapPage),
+}
 
 pub(crate) fn decide<R: Read>(
-    _step: &mut Step<'_, R>,
-    _session: SessionId,
+    step: &mut Step<'_, R>,
+    session: SessionId,
     command: &EncryptionCommand,
 ) -> Result<Reply, Stop> {
-    match *command {}
+    match command {
+        EncryptionCommand::UpdateObject(update) => return update_object(step, update),
+        EncryptionCommand::CreateKey(key, material) => kms::create(step, key, material)?,
+        EncryptionCommand::RotateKey(id, material) => kms::rotate(step, *id, material)?,
+        EncryptionCommand::SetKeyEnabled(id, enabled) => kms::set_enabled(step, *id, *enabled)?,
+        EncryptionCommand::AnnounceKek(next) => kek::announce(step, session, *next)?,
+        EncryptionCommand::SwitchKek(switch) => kek::switch(step, switch)?,
+        EncryptionCommand::Rewrap(page) => rewrap::apply(step, page)?,
+    }
+    Ok(Reply::Done)
 }
 
-pub(crate) fn answer(_rows: &impl Read, query: &EncryptionQuery) -> Result<EncryptionAnswer, StoreError> {
-    match *query {}
+pub(crate) fn answer(rows: &impl Read, query: &EncryptionQuery) -> Result<EncryptionAnswer, StoreError> {
+    Ok(match query {
+        EncryptionQuery::Key(name, version) => EncryptionAnswer::Key(kms::find(rows, name, *version)?),
+        EncryptionQuery::Keys => EncryptionAnswer::Keys(kms::all(rows)?),
+        EncryptionQuery::KekHistory => EncryptionAnswer::KekHistory(kek::history(rows)?),
+        EncryptionQuery::KekStatus => EncryptionAnswer::KekStatus(kek::status(rows)?),
+        EncryptionQuery::ToRewrap(kek, from) => EncryptionAnswer::ToRewrap(rewrap::page(rows, *kek, from)?),
+    })
 }
 
-/// What a version keeps.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ObjectEncryption {}
+fn update_object<R: Read>(step: &mut Step<'_, R>, update: &UpdateEncryption) -> Result<Reply, Stop> {
+    let to = ObjectEncryption::Kms(update.to.clone());
+    to.check_bounds()?;
+    bounds::check_key(&update.key)?;
+    let bucket = authority::check_bucket(step, update.bucket)?;
+    authority::check_actor(step, update.actor)?;
+    let mut row = version::to_change(
+        step,
+        bucket.bucket,
+        &update.key,
+        update.version,
+        Some(&update.seen),
+    )?;
+    if row.metadata.extras().encryption != update.from.clone().map(ObjectEncryption::Kms) {
+        return Err(Rejection::StaleSettings.into());
+    }
+    // A key that is disabled afterwards would take a locked version away.
+    lock::check_removal(&row.metadata, Removal::at(update.now), step.at.cluster_time)?;
+    row.metadata.change_extras(|extras| extras.encryption = Some(to));
+    let reply = Reply::Changed {
+        version: row.version,
+        name: bucket.versioning.shown(row.name()),
+    };
+    version::put_back(step, bucket.bucket, &update.key, row)?;
+    Ok(reply)
+}

@@ -330,11 +330,11 @@ impl Query {
                 | Self::UsersNamed(_)
                 | Self::Identity(_)
                 | Self::Grants(_)
-                | Self::Encryption(_)
                 | Self::Lifecycle(_)
                 | Self::Outbox(_)
                 | Self::Reports(_)
         ) || matches!(self, Self::Usage(buckets) if buckets.len() > 1)
+            || matches!(self, Self::Encryption(asked) if asked.reads_many_rows())
     }
 }
 

@@ -9,6 +9,7 @@ use crate::data::proof::{
 use std::collections::BTreeMap;
 use ullage_model::fat::rows::{CopyState, VendorRow};
 use ullage_model::ids::{Digest, VendorId};
+use ullage_model::namespace::encryption::ObjectEncryption;
 use ullage_model::units::stored_bytes;
 use ullage_model::wire::metad::{ByteRange, LocatedSpan, SpanPlace};
 use ullage_model::wire::proof::{PROVED_AT_ONCE, ReadCopy};
@@ -48,8 +49,18 @@ pub(super) async fn page(call: &Call) -> Result<Answer> {
     let spans: Vec<LocatedSpan> = spans.collect();
     let end = spans.last().map_or(offset, |span| span.offset + span.bytes);
     let (mut keys, mut shown, mut copies) = (BTreeMap::new(), Vec::new(), BTreeMap::new());
+    let encryption = &version.metadata.extras().encryption;
+    let object_key = match encryption {
+        Some(ObjectEncryption::Kms(kms)) => Some(call.store.open_by_kms(kms).await?),
+        Some(ObjectEncryption::Customer { .. }) | None => None,
+    };
     for span in spans {
-        let (blob, key) = call.store.data_key(&span.extent)?;
+        if matches!(encryption, Some(ObjectEncryption::Customer { .. })) {
+            // Nobody here has the data key: vendors sign for the ciphertext, and for a digest that fits no key.
+            shown.push(span_of(span, hex::encode([0; 32]), &mut copies));
+            continue;
+        }
+        let (blob, key) = call.store.data_key(&span.extent, object_key.as_ref())?;
         if call.parameter("keys") == Some("true") {
             keys.insert(hex::encode(blob.to_bytes()), hex::encode(key));
         }

@@ -20,6 +20,17 @@ pub(super) const ENCRYPTION: (HeaderName, HeaderValue) = (
     HeaderName::from_static("x-amz-server-side-encryption"),
     HeaderValue::from_static("AES256"),
 );
+
+impl Reply {
+    /// The same with these headers, if there are any, in place of the one that says SSE-S3.
+    #[must_use]
+    pub fn with_encryption(mut self, headers: Vec<(&'static str, String)>) -> Self {
+        if !headers.is_empty() {
+            self.headers.remove(ENCRYPTION.0);
+        }
+        self.with_headers(headers)
+    }
+}
 const CHECKSUM_TYPE: HeaderName = HeaderName::from_static("x-amz-checksum-type");
 const PARTS_COUNT: HeaderName = HeaderName::from_static("x-amz-mp-parts-count");
 const TAGGING_COUNT: HeaderName = HeaderName::from_static("x-amz-tagging-count");
@@ -202,6 +213,8 @@ pub struct StoredAnswer {
     pub etag: ETag,
     /// The object's checksum.
     pub checksum: Option<Checksum>,
+    /// See [`Reply::with_encryption`].
+    pub encryption: Vec<(&'static str, String)>,
 }
 
 impl StoredAnswer {
@@ -211,7 +224,7 @@ impl StoredAnswer {
         reply.set(header::ETAG, &self.etag.quoted());
         reply.headers.insert(ENCRYPTION.0, ENCRYPTION.1);
         write_checksum(&mut reply, self.checksum.map(ObjectChecksum::full).as_ref());
-        reply
+        reply.with_encryption(self.encryption)
     }
 }
 
@@ -270,6 +283,7 @@ impl WrittenPart {
         let mut reply = StoredAnswer {
             etag: self.etag,
             checksum: self.checksum,
+            encryption: Vec::new(),
         }
         .into_reply();
         reply.headers.remove(CHECKSUM_TYPE);

@@ -83,24 +83,27 @@ pub struct FormFields {
 }
 
 impl FormFields {
-    /// Adds a field.
+    /// Adds a field. Values of user metadata of one name are joined by commas.
     ///
     /// # Errors
-    /// MaxPostPreDataLengthExceeded for too many bytes; InvalidArgument for a second one of the name.
+    /// MaxPostPreDataLengthExceeded for too many bytes; InvalidArgument for a second one of another name.
     pub fn add(&mut self, name: &str, value: String) -> Result<()> {
         self.bytes = self.bytes.saturating_add(name.len()).saturating_add(value.len());
         if self.bytes > limits::FORM_FIELDS_BYTES_MAX {
             return Err(ErrorCode::MaxPostPreDataLengthExceeded.into());
         }
         let name = name.to_ascii_lowercase();
-        if self.values.contains_key(&name) {
-            return Err(S3Error::argument(
-                &name,
-                &value,
-                "POST requires exactly one field of each name",
-            ));
+        match self.values.get_mut(&name) {
+            None => drop(self.values.insert(name, value)),
+            Some(known) if name.starts_with("x-amz-meta-") => known.extend([",", &value]),
+            Some(_) => {
+                return Err(S3Error::argument(
+                    &name,
+                    "",
+                    "POST requires exactly one field of each name",
+                ));
+            }
         }
-        self.values.insert(name, value);
         Ok(())
     }
 
@@ -157,7 +160,7 @@ impl FormFields {
     pub fn put_object(&self, head: &Head<'_>, length: (u64, u64)) -> Result<(PutObject, BodyPlan)> {
         accepted::check(head, &operations::PUT_OBJECT)?;
         let mut request = PutObject::read(head)?;
-        if let Some(document) = self.get("tagging") {
+        if let Some(document) = self.get("tagging").filter(|document| !document.is_empty()) {
             request.tags = Tags::parse_document(document.as_bytes(), limits::OBJECT_TAGS_MAX)?;
         }
         let plan = BodyPlan::of_form(head, length)?;
@@ -196,7 +199,7 @@ impl FormFields {
             let header = match name.as_str() {
                 "acl" => "x-amz-acl",
                 "x-amz-copy-source"
-                | "x-amz-tagging"
+                | "x-amz-write-offset-bytes"
                 | "x-amz-content-sha256"
                 | "x-amz-decoded-content-length"
                 | "x-amz-trailer" => {
@@ -302,10 +305,10 @@ mod tests {
         for (name, value, code) in [
             (
                 "x-amz-server-side-encryption",
-                "aws:kms",
+                "aws:kms:dsse",
                 ErrorCode::NotImplemented,
             ),
-            ("x-amz-website-redirect-location", "/x", ErrorCode::NotImplemented),
+            ("x-amz-write-offset-bytes", "0", ErrorCode::NotImplemented),
             ("x-amz-copy-source", "/other/key", ErrorCode::NotImplemented),
             ("x-amz-decoded-content-length", "5", ErrorCode::NotImplemented),
             ("x-amz-checksum-crc32", "A", ErrorCode::InvalidRequest),

@@ -15,6 +15,8 @@ use crate::time::UnixMs;
 const UNCOVERED: [&str; 5] = ["policy", "x-amz-signature", "awsaccesskeyid", "signature", "file"];
 /// Fields whose names begin so need none either, and say nothing.
 const IGNORED: &str = "x-ignore-";
+/// Nor do checksums: the signer seldom knows them, and all they can do is have a wrong file refused.
+const CHECKSUMS: &str = "x-amz-checksum-";
 
 /// A policy, understood.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,11 +53,12 @@ impl PostPolicy {
     /// # Errors
     /// InvalidPolicyDocument.
     pub fn parse(text: &str) -> Result<Self> {
+        // Many encoders break their lines.
         let json = BASE64
-            .decode(text)
+            .decode(text.split_ascii_whitespace().collect::<String>())
             .map_err(|_| invalid("Invalid Policy: not base64."))?;
-        let document: Document =
-            serde_json::from_slice(&json).map_err(|_| invalid("Invalid Policy: Invalid JSON."))?;
+        let document: Document = serde_json::from_slice(&strict_json(&json))
+            .map_err(|error| invalid(format!("Invalid Policy: Invalid JSON: {error}.")))?;
         let expiration = expiration(&document.expiration)
             .ok_or_else(|| invalid("Invalid Policy: Invalid 'expiration' value."))?;
         let mut policy = Self {
@@ -68,7 +71,7 @@ impl PostPolicy {
         }
         for condition in document.conditions {
             match condition {
-                Value::Object(pairs) => policy.add_pairs(pairs)?,
+                Value::Object(pairs) if !pairs.is_empty() => policy.add_pairs(pairs)?,
                 Value::Array(parts) => policy.add_list(&parts)?,
                 _ => return Err(wrong_condition()),
             }
@@ -142,6 +145,7 @@ impl PostPolicy {
         let is_covered = |name: &str| {
             UNCOVERED.contains(&name)
                 || name.starts_with(IGNORED)
+                || name.starts_with(CHECKSUMS)
                 || self.conditions.iter().any(|condition| condition.field == name)
         };
         let mut names = std::iter::once("bucket").chain(fields.names());
@@ -183,6 +187,31 @@ impl std::fmt::Display for Condition {
     }
 }
 
+/// What S3 takes beyond JSON, written as JSON: the escapes `\$` and `\v`, and a comma before a closing bracket.
+fn strict_json(policy: &[u8]) -> Vec<u8> {
+    let mut json = Vec::with_capacity(policy.len());
+    let mut bytes = policy
+        .strip_prefix("\u{feff}".as_bytes())
+        .unwrap_or(policy)
+        .iter();
+    let mut in_string = false;
+    while let Some(&byte) = bytes.next() {
+        match byte {
+            b'\\' if in_string => match bytes.next() {
+                Some(b'$') => json.push(b'$'),
+                Some(b'v') => json.extend_from_slice(br"\u000b"),
+                other => json.extend([&byte].into_iter().chain(other)),
+            },
+            b',' if !in_string && matches!(bytes.as_slice().trim_ascii_start(), [b']' | b'}', ..]) => {}
+            _ => {
+                in_string ^= byte == b'"';
+                json.push(byte);
+            }
+        }
+    }
+    json
+}
+
 /// A number, or one in a text, as some signers write it.
 fn number(value: &Value) -> Option<u64> {
     match value {
@@ -207,7 +236,7 @@ fn expiration(text: &str) -> Option<UnixMs> {
     UnixMs::parse_amz_date(&(basic + "Z"))
 }
 
-fn invalid(message: &'static str) -> S3Error {
+fn invalid(message: impl Into<std::borrow::Cow<'static, str>>) -> S3Error {
     S3Error::new(ErrorCode::InvalidPolicyDocument, message)
 }
 

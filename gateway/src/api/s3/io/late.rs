@@ -20,6 +20,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, Sleep, interval_at, sle
 pub(crate) struct Progress {
     asked: OnceLock<&'static str>,
     takes_long: AtomicBool,
+    encryption: OnceLock<Vec<(&'static str, String)>>,
 }
 
 impl Progress {
@@ -32,6 +33,16 @@ impl Progress {
     pub(crate) fn asks(&self, operation: &'static str) {
         // A request asks for one thing, and is routed once.
         let _ = self.asked.set(operation);
+    }
+
+    /// Says what an early head is to tell of the object's encryption.
+    pub(crate) fn encrypts(&self, headers: &[(&'static str, String)]) {
+        self.encryption.get_or_init(|| headers.to_vec());
+    }
+
+    /// What [`Progress::encrypts`] said first.
+    pub(crate) fn encryption(&self) -> Vec<(&'static str, String)> {
+        self.encryption.get().cloned().unwrap_or_default()
     }
 
     /// Says that from now on a head with 200 may be sent before the outcome: what is refused at once was not, the body

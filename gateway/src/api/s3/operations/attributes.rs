@@ -1,6 +1,6 @@
 //! GetObjectAttributes.
 
-use super::headers;
+use super::encryption;
 use super::operation::Here::Yes;
 use super::operation::{Handler, Operation, Work, answer_bodiless};
 use super::versioning::shown;
@@ -17,6 +17,7 @@ use crate::api::s3::route::Verb::Get;
 use crate::api::s3::versioning::version_id;
 use crate::api::s3::{Head, Reply};
 use crate::data::get::FoundVersion;
+use crate::kek::CustomerKey;
 use crate::limits::SOURCE_CHANGED_RETRIES;
 use crate::policy::Action;
 use ullage_model::namespace::rows::{Content, Etag, ObjectPart, VersionRow};
@@ -25,10 +26,9 @@ pub(super) const OPERATIONS: &[Operation] = &[Operation {
     here: Yes(
         "all five attributes; parts by pages of up to 1000, with their checksums also where the upload \
          named no algorithm (CRC64NVME then) and where its checksum is of the `FULL_OBJECT`; of an object \
-         without a checksum only `PartsCount`; `versionId`",
+         without a checksum only `PartsCount`; `versionId`, SSE-C",
     ),
     parameters: &["versionId"],
-    refuses: &[headers::CUSTOMER_KEYS],
     work: Work::Handler(&Handler {
         read: GetObjectAttributes::read,
         needs: GetObjectAttributes::needs,
@@ -54,6 +54,8 @@ pub struct GetObjectAttributes {
     pub max_parts: u32,
     /// `x-amz-part-number-marker`: parts behind this one.
     pub part_number_marker: u32,
+    /// The key that the request brings for SSE-C.
+    pub customer_key: Option<CustomerKey>,
 }
 
 /// The attributes that a request names.
@@ -82,6 +84,7 @@ impl GetObjectAttributes {
             bucket: bucket(head)?,
             key: key(head)?,
             version_id: version_id(head)?,
+            customer_key: encryption::customer_key(head)?,
             wanted: WantedAttributes::parse(&head.list_header(ATTRIBUTES)?.unwrap_or_default())?,
             max_parts: number(head, "x-amz-max-parts", limits::LIST_KEYS_MAX)?.min(limits::LIST_KEYS_MAX),
             part_number_marker: number(head, "x-amz-part-number-marker", 0)?,
@@ -154,6 +157,7 @@ async fn get(call: &Call<'_>, request: &GetObjectAttributes) -> Result<Reply> {
     );
     for _ in 0..=SOURCE_CHANGED_RETRIES {
         let (FoundVersion { version, name, .. }, _) = look_at(call, "GET", named, None).await?;
+        encryption::check_read(call, &version.metadata, request.customer_key.as_ref())?;
         let Some(parts) = parts(call, request, &version).await? else {
             // The version was replaced before its parts were asked for.
             continue;
@@ -242,6 +246,7 @@ mod tests {
             bucket: "buck".into(),
             key: "k".into(),
             version_id: None,
+            customer_key: None,
             wanted: WantedAttributes {
                 etag: true,
                 parts: true,

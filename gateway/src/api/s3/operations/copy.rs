@@ -1,8 +1,9 @@
-//! CopyObject: by reference as long as the class stays the same, else through the gateway into room of the new
-//! class.
+//! CopyObject: by reference as long as the class and the kind of encryption stay the same, else through the
+//! gateway.
 
+use super::encryption;
 use super::headers;
-use super::object_options::ObjectOptions;
+use super::object_options::{Headers, ObjectOptions};
 use super::operation::Here::Partly;
 use super::operation::{Handler, Operation, Work, answer_bodiless};
 use super::versioning::shown;
@@ -29,7 +30,9 @@ use crate::data::put::finalize::ObjectFinish;
 use crate::data::put::plan::PutRequest;
 use crate::data::put::{PutError, Upload};
 use crate::data::settings::{Bucket, bucket_ref};
+use crate::data::store::encryption::Sealing;
 use crate::data::store::{Copied, CopyRequest};
+use crate::kek::ObjectKey;
 use crate::policy::Action;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -41,7 +44,8 @@ pub(super) const OPERATIONS: &[Operation] = &[Operation {
     here: Partly(
         "[below](#copies); metadata and tagging directives, `x-amz-checksum-algorithm`, conditions on \
          source and copy. A `versionId` of the source brings an old version back, onto its own key too. \
-         Where bytes are read (another class or checksum), at most 5 GiB",
+         Encryption, grants, lock and redirect as PutObject. Where bytes are read (another class, checksum or \
+         kind of encryption; SSE-C), at most 5 GiB",
     ),
     headers: &[
         RESERVATION_HEADER,
@@ -52,16 +56,13 @@ pub(super) const OPERATIONS: &[Operation] = &[Operation {
         "x-amz-grant-write",
         "x-amz-grant-write-acp",
         "x-amz-website-redirect-location",
-        "x-amz-server-side-encryption",
+        encryption::METHOD,
+        encryption::KMS_KEY,
+        encryption::CUSTOMER_ALGORITHM,
         "x-amz-storage-class",
         "x-amz-metadata-directive",
     ],
-    refuses: &[
-        headers::CUSTOMER_KEYS,
-        headers::CUSTOMER_KEYS_OF_SOURCE,
-        headers::KMS,
-        headers::EVENT_HOLD,
-    ],
+    refuses: &[headers::EVENT_HOLD],
     conditional: true,
     work: Work::Handler(&Handler {
         read: CopyObject::read,
@@ -127,7 +128,8 @@ impl CopyObject {
         let changes = copy.headers.is_some()
             || copy.storage_class.is_some()
             || copy.options.redirect.is_some()
-            || head.amz("x-amz-server-side-encryption")?.is_some();
+            || copy.options.encryption.is_given()
+            || copy.source.customer_key.is_some();
         // Naming a version brings an old one back.
         if to_itself && !changes && copy.source.version_id.is_none() {
             return Err(S3Error::new(
@@ -176,15 +178,17 @@ async fn object(call: &Call<'_>, request: &CopyObject) -> Result<Reply> {
             request,
             class: &class,
             kept: &kept,
+            sealing: Sealing::default(),
             caller,
             target,
         };
         copying.copy()
     });
-    let (copied, of_source) = copied.await?;
+    let (copied, of_source, encrypted) = copied.await?;
     let answer = copy_answer(&copied.etag, copied.checksum.as_ref(), copied.modified);
     Ok(answer
         .into_reply()
+        .with_encryption(encrypted)
         .with_version(shown(copied.version))
         .with_source_version(shown(of_source)))
 }
@@ -206,23 +210,40 @@ struct Copying<'a> {
     kept: &'a Kept<Checksum>,
     caller: Caller,
     target: Arc<Bucket>,
+    /// Chosen when the source is known.
+    sealing: Sealing,
 }
 
 impl Copying<'_> {
-    /// The copy, and how answers name the version it was made of.
-    async fn copy(self) -> std::result::Result<(Copied, Option<VersionName>), PutError<S3Error>> {
+    /// The copy, how answers name the version it was made of, and what they tell of its encryption.
+    async fn copy(
+        mut self,
+    ) -> std::result::Result<(Copied, Option<VersionName>, Headers), PutError<S3Error>> {
         let source = Source::find(self.call, &self.caller, &self.request.source).await?;
         self.allow(&source).map_err(PutError::Refused)?;
         let asked = self.call.require_checksum(self.request.checksum).await;
         asked.map_err(PutError::Refused)?;
+        let asked = &self.request.options.encryption;
+        let sealing = asked.sealing_of_copy(self.call, &self.target, &source.version.metadata);
+        let (sealing, may_share) = sealing.await.map_err(PutError::Refused)?;
+        self.sealing = sealing;
+        let encrypted = self.encrypted();
+        self.call.progress.encrypts(&encrypted);
         self.call.progress.takes_long();
         let of_source = source.shown;
-        let copied = if source.version.class == self.class {
-            self.by_reference(source).await?
+        let (copied, encrypted) = if may_share && source.version.class == self.class {
+            (self.by_reference(source).await?, encrypted)
         } else {
             self.by_bytes(source).await?
         };
-        Ok((copied, of_source))
+        Ok((copied, of_source, encrypted))
+    }
+
+    fn encrypted(&self) -> Headers {
+        encryption::headers(
+            self.sealing.encryption(),
+            self.request.options.encryption.customer_key(),
+        )
     }
 
     /// Tags that come along are read there and set here, and the caller must be allowed both.
@@ -278,6 +299,7 @@ impl Copying<'_> {
     }
 
     async fn apply_options(&self, metadata: &mut Metadata) -> Result<()> {
+        self.sealing.apply(metadata);
         self.request
             .options
             .apply(self.call, &self.caller, &self.target, metadata)
@@ -335,7 +357,7 @@ impl Copying<'_> {
         Ok(self.call.store.copy(copy).await?)
     }
 
-    async fn by_bytes(self, source: Source<'_>) -> std::result::Result<Copied, PutError<S3Error>> {
+    async fn by_bytes(self, source: Source<'_>) -> std::result::Result<(Copied, Headers), PutError<S3Error>> {
         let version = &source.version;
         let of_source = version.checksum.as_ref().map(|known| algorithm(known.algorithm));
         let wanted = self.request.checksum.or(of_source).unwrap_or(DEFAULT_CHECKSUM);
@@ -359,16 +381,17 @@ impl Copying<'_> {
             store.put(&put, &mut upload).await,
             &upload.copying.request.condition,
         )?;
-        Ok(Copied {
+        let copied = Copied {
             version: stored.version,
             etag: stored.etag,
             checksum: stored.checksum,
             modified: stored.modified,
-        })
+        };
+        Ok((copied, upload.copying.encrypted()))
     }
 }
 
-/// A version's bytes on their way into room of another class. The copy is one body, whatever its source was made of.
+/// A version's bytes on their way into a blob of their own. The copy is one body, whatever its source was made of.
 struct ObjectBytes<'a> {
     copying: Copying<'a>,
     metadata: Metadata,
@@ -378,6 +401,10 @@ struct ObjectBytes<'a> {
 impl Upload for ObjectBytes<'_> {
     type Finish = ObjectFinish;
     type Refusal = S3Error;
+
+    fn object_key(&self) -> Option<&ObjectKey> {
+        self.copying.sealing.key()
+    }
 
     async fn next(&mut self) -> Result<Option<Bytes>> {
         self.bytes.next().await
@@ -390,6 +417,11 @@ impl Upload for ObjectBytes<'_> {
             (self.copying.caller, self.copying.target) = call.decide_anew(&request.bucket).await?;
             // Tags that come along are those of the copy.
             self.copying.allow_target(&self.metadata)?;
+            self.copying.sealing = request
+                .options
+                .encryption
+                .sealing(call, &self.copying.target)
+                .await?;
             self.copying.apply_options(&mut self.metadata).await?;
         }
         Ok(ObjectFinish {

@@ -1,8 +1,8 @@
-//! UploadPartCopy: by reference as long as the classes are the same and the pieces few, else through the gateway into
-//! room of the upload's class.
+//! UploadPartCopy: by reference as long as the classes are the same, the pieces few and both sides SSE-S3, else through
+//! the gateway into room of the upload's class.
 
 use super::copy::copy_answer;
-use super::headers;
+use super::encryption;
 use super::multipart::open_upload;
 use super::operation::Here::Yes;
 use super::operation::{Handler, Operation, Work, answer_bodiless};
@@ -28,7 +28,9 @@ use crate::data::put::plan::PutRequest;
 use crate::data::put::{PutError, Upload};
 use crate::data::settings::{Bucket, bucket_ref};
 use crate::data::store::CopyPartRequest;
+use crate::data::store::encryption::Sealing;
 use crate::error::Error;
+use crate::kek::{CustomerKey, ObjectKey};
 use bytes::Bytes;
 use std::sync::Arc;
 use ullage_model::command::{Actor, UploadRef};
@@ -37,9 +39,8 @@ use ullage_model::namespace::rows::{Checksum, Etag, UploadRow, VersionRow};
 use ullage_model::rejection::Rejection;
 
 pub(super) const OPERATIONS: &[Operation] = &[Operation {
-    here: Yes("[below](#copies); ranges, `versionId`, conditions on the source"),
-    headers: &[RESERVATION_HEADER],
-    refuses: &[headers::CUSTOMER_KEYS, headers::CUSTOMER_KEYS_OF_SOURCE],
+    here: Yes("[below](#copies); ranges, `versionId`, conditions on the source, SSE-C on either side"),
+    headers: &[RESERVATION_HEADER, encryption::CUSTOMER_ALGORITHM],
     work: Work::Handler(&Handler {
         read: UploadPartCopy::read,
         needs: UploadPartCopy::needs,
@@ -63,6 +64,8 @@ pub struct UploadPartCopy {
     pub upload: UploadRequest,
     /// 1 to 10,000.
     pub part_number: u32,
+    /// The key that the request brings for SSE-C.
+    pub customer_key: Option<CustomerKey>,
 }
 
 pub(super) const RANGE: &str = "x-amz-copy-source-range";
@@ -88,6 +91,7 @@ impl UploadPartCopy {
             source: CopySource::read(head)?,
             range,
             upload: UploadRequest::read(head)?,
+            customer_key: encryption::customer_key(head)?,
             part_number: parse_part_number(head.parameter("partNumber")?.unwrap_or(""))?,
         })
     }
@@ -150,6 +154,7 @@ async fn part(call: &Call<'_>, request: &UploadPartCopy) -> Result<Reply> {
                 call,
                 request,
                 kept: &kept,
+                sealing: Sealing::default(),
                 caller,
                 target,
             };
@@ -158,7 +163,10 @@ async fn part(call: &Call<'_>, request: &UploadPartCopy) -> Result<Reply> {
     );
     let (copied, of_source) = copied.await?;
     let answer = copy_answer(&copied.etag, copied.checksum.as_ref(), copied.modified);
-    Ok(answer.into_part_reply().with_source_version(shown(of_source)))
+    Ok(answer
+        .into_part_reply()
+        .with_encryption(call.progress.encryption())
+        .with_source_version(shown(of_source)))
 }
 
 /// One attempt.
@@ -168,11 +176,13 @@ struct Copying<'a> {
     kept: &'a Kept<(Etag, Checksum)>,
     caller: Caller,
     target: Arc<Bucket>,
+    /// The upload's, once that is known.
+    sealing: Sealing,
 }
 
 impl Copying<'_> {
     /// The part, with a checksum if the upload asked for them, and how answers name the version it was made of.
-    async fn copy(self) -> std::result::Result<(StoredPart, Option<VersionName>), PutError<S3Error>> {
+    async fn copy(mut self) -> std::result::Result<(StoredPart, Option<VersionName>), PutError<S3Error>> {
         let upload = open_upload(self.call, &self.target, &self.request.upload);
         let (upload, row) = upload.await.map_err(PutError::Refused)?;
         let of_upload = row.checksum.map(|(named, _)| algorithm(named));
@@ -181,18 +191,28 @@ impl Copying<'_> {
             .request
             .resolve(source.version.bytes)
             .map_err(PutError::Refused)?;
+        let customer_key = self.request.customer_key.as_ref();
+        encryption::check_not_blocked(&self.target, customer_key).map_err(PutError::Refused)?;
+        self.sealing = encryption::like(self.call, &row.metadata, customer_key)
+            .await
+            .map_err(PutError::Refused)?;
+        let may_share = self.sealing.key().is_none() && source.version.metadata.extras().encryption.is_none();
+        self.call
+            .progress
+            .encrypts(&encryption::describe(&row.metadata, customer_key));
         self.call.progress.takes_long();
-        let mut copied = if row.class == source.version.class && !source.version.content.is_inlined() {
-            let copied = self.by_reference(upload, of_upload, &source, range).await;
-            match copied {
-                Err(PutError::Failed(Error::Rejected(Rejection::TooManyExtents))) => {
-                    self.by_bytes(upload, &row, of_upload, &source, range).await?
+        let mut copied =
+            if may_share && row.class == source.version.class && !source.version.content.is_inlined() {
+                let copied = self.by_reference(upload, of_upload, &source, range).await;
+                match copied {
+                    Err(PutError::Failed(Error::Rejected(Rejection::TooManyExtents))) => {
+                        self.by_bytes(upload, &row, of_upload, &source, range).await?
+                    }
+                    copied => copied?,
                 }
-                copied => copied?,
-            }
-        } else {
-            self.by_bytes(upload, &row, of_upload, &source, range).await?
-        };
+            } else {
+                self.by_bytes(upload, &row, of_upload, &source, range).await?
+            };
         copied.checksum = copied.checksum.filter(|_| of_upload.is_some());
         Ok((copied, source.shown))
     }
@@ -317,6 +337,10 @@ struct PartBytes<'a> {
 impl Upload for PartBytes<'_> {
     type Finish = PartFinish;
     type Refusal = S3Error;
+
+    fn object_key(&self) -> Option<&ObjectKey> {
+        self.copying.sealing.key()
+    }
 
     async fn next(&mut self) -> Result<Option<Bytes>> {
         self.bytes.next().await

@@ -1,6 +1,7 @@
 //! What CopyObject and UploadPartCopy share: when they are tried again, the source of a copy, and its bytes on their
 //! way through the gateway.
 
+use super::encryption;
 use super::versioning::{found, version_name};
 use crate::api::s3::call::Call;
 use crate::api::s3::call::authorize::{Caller, Need, ObjectPermission, READ};
@@ -20,6 +21,7 @@ use crate::data::get::{FoundVersion, Lookup, ObjectName, ObjectStream};
 use crate::data::put::PutError;
 use crate::data::settings::Bucket;
 use crate::error::Error;
+use crate::kek::{CustomerKey, ObjectKey};
 use crate::limits::SOURCE_CHANGED_RETRIES;
 use crate::time::UnixMs;
 use bytes::Bytes;
@@ -44,6 +46,8 @@ pub struct CopySource {
     pub conditions: ReadConditions,
     /// `x-amz-source-expected-bucket-owner`
     pub expected_owner: Option<String>,
+    /// The key that the request brings for SSE-C.
+    pub customer_key: Option<CustomerKey>,
 }
 
 impl CopySource {
@@ -84,6 +88,7 @@ impl CopySource {
                 .map(|version| check_version_id(&version).map(str::to_owned))
                 .transpose()?,
             conditions: source_conditions(head)?,
+            customer_key: encryption::source_customer_key(head)?,
             expected_owner: head.amz("x-amz-source-expected-bucket-owner")?.map(str::to_owned),
         })
     }
@@ -241,6 +246,8 @@ pub(super) struct Source<'a> {
     /// How answers name the version.
     pub(super) shown: Option<VersionName>,
     permission: ObjectPermission<'a>,
+    /// Of an SSE-C object.
+    object_key: Option<ObjectKey>,
 }
 
 impl<'a> Source<'a> {
@@ -262,6 +269,8 @@ impl<'a> Source<'a> {
             version, name: shown, ..
         } = Self::found(lookup, source).map_err(PutError::Refused)?;
         permission.check(&version.metadata).map_err(PutError::Refused)?;
+        let object_key = encryption::check_read(call, &version.metadata, source.customer_key.as_ref())
+            .map_err(PutError::Refused)?;
         source
             .judge(&etag(&version.etag), time(version.modified))
             .map_err(PutError::Refused)?;
@@ -271,6 +280,7 @@ impl<'a> Source<'a> {
             version,
             shown,
             permission,
+            object_key,
         })
     }
 
@@ -306,13 +316,16 @@ impl<'a> Source<'a> {
     ) -> std::result::Result<CopiedBytes, PutError<S3Error>> {
         let range = ByteRange::From { first, bytes };
         let object = call.store.open(&self.bucket, self.name.clone(), range).await?;
-        let object = object
+        let mut object = object
             .found()
             .filter(|object| object.version.version == self.version.version)
             .ok_or(Error::Rejected(Rejection::SourceChanged))?;
         self.permission
             .check(&object.version.metadata)
             .map_err(PutError::Refused)?;
+        if let Some(key) = &self.object_key {
+            object.unlock(key.clone());
+        }
         Ok(CopiedBytes {
             bytes: object.read(first, bytes),
             md5: Some(Md5Hasher::new()),
@@ -443,7 +456,7 @@ mod tests {
         }
         assert!(part(&[("x-amz-meta-a", "b"), ("x-amz-metadata-directive", "MERGE")]).is_ok());
         let key = "x-amz-copy-source-server-side-encryption-customer-key";
-        assert_eq!(part(&[(key, "k")]), Err(ErrorCode::NotImplemented));
+        assert_eq!(part(&[(key, "k")]), Err(ErrorCode::InvalidArgument));
         assert_eq!(part(&[("if-match", "b")]), Err(ErrorCode::NotImplemented));
     }
 

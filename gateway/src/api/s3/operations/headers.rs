@@ -27,30 +27,6 @@ pub(super) const GRANTS: &[RefusedHeader] = &[
     always("x-amz-grant-write-acp"),
 ];
 
-/// Encryption with keys that come with each request.
-pub(super) const CUSTOMER_KEYS: &[RefusedHeader] = &[
-    always("x-amz-server-side-encryption-customer-algorithm"),
-    always("x-amz-server-side-encryption-customer-key"),
-    always("x-amz-server-side-encryption-customer-key-md5"),
-];
-
-/// The same of what is copied.
-pub(super) const CUSTOMER_KEYS_OF_SOURCE: &[RefusedHeader] = &[
-    always("x-amz-copy-source-server-side-encryption-customer-algorithm"),
-    always("x-amz-copy-source-server-side-encryption-customer-key"),
-    always("x-amz-copy-source-server-side-encryption-customer-key-md5"),
-];
-
-/// Encryption with the keys of a KMS. `AES256` is what is done anyway.
-pub(super) const KMS: &[RefusedHeader] = &[
-    unless(ENCRYPTION, &["AES256"]),
-    always("x-amz-server-side-encryption-aws-kms-key-id"),
-    always("x-amz-server-side-encryption-context"),
-];
-
-/// Says how an object is to be encrypted.
-pub(crate) const ENCRYPTION: &str = "x-amz-server-side-encryption";
-
 /// Retentions that begin with an event.
 pub(super) const EVENT_HOLD: &[RefusedHeader] = &[
     unless("x-amz-object-lock-event-hold", &["OFF"]),

@@ -1,5 +1,6 @@
 //! Multipart uploads but for the parts' bytes: begin, complete, give up.
 
+use super::encryption;
 use super::headers;
 use super::object_options::ObjectOptions;
 use super::operation::Here::{Partly, Yes};
@@ -30,6 +31,7 @@ use crate::data::put::PutError;
 use crate::data::settings::{Bucket, bucket_ref};
 use crate::data::store::{CompleteRequest, NewUpload, PartFacts};
 use crate::error::Error;
+use crate::kek::CustomerKey;
 use crate::policy::Action;
 use bytes::Bytes;
 use ullage_model::command::{ListedPart, UploadRef};
@@ -47,11 +49,13 @@ pub(super) const OPERATIONS: &[Operation] = &[
             "x-amz-grant-write",
             "x-amz-grant-write-acp",
             "x-amz-website-redirect-location",
-            "x-amz-server-side-encryption",
+            encryption::METHOD,
+            encryption::KMS_KEY,
+            encryption::CUSTOMER_ALGORITHM,
             "x-amz-storage-class",
             RESERVATION_HEADER,
         ],
-        refuses: &[headers::CUSTOMER_KEYS, headers::KMS, headers::EVENT_HOLD],
+        refuses: &[headers::EVENT_HOLD],
         work: Work::Handler(&Handler {
             read: CreateMultipartUpload::read,
             needs: CreateMultipartUpload::needs,
@@ -69,7 +73,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
             bytes_max: COMPLETE_BODY_MAX,
             checksummed: false,
         },
-        refuses: &[headers::CUSTOMER_KEYS],
+        headers: &[encryption::CUSTOMER_ALGORITHM],
         conditional: true,
         work: Work::Handler(&Handler {
             read: CompleteMultipartUpload::read,
@@ -179,6 +183,8 @@ pub struct CompleteMultipartUpload {
     pub checksum_type: Option<ChecksumType>,
     /// `x-amz-mp-object-size`: the sum of all parts, to be compared.
     pub object_bytes: Option<u64>,
+    /// The key that the request brings for SSE-C.
+    pub customer_key: Option<CustomerKey>,
 }
 
 impl CompleteMultipartUpload {
@@ -211,6 +217,7 @@ impl CompleteMultipartUpload {
                 .map(ChecksumType::parse)
                 .transpose()?,
             object_bytes,
+            customer_key: encryption::customer_key(head)?,
         })
     }
 }
@@ -240,10 +247,14 @@ async fn create(call: &Call<'_>, request: &CreateMultipartUpload) -> Result<Repl
             applied.await.map_err(PutError::Refused)?;
             let asked = request.checksum.map(|(algorithm, _)| algorithm);
             call.require_checksum(asked).await.map_err(PutError::Refused)?;
-            Ok(call.store.create_upload(new).await?)
+            let asked = &request.options.encryption;
+            let sealing = asked.sealing(call, &bucket).await.map_err(PutError::Refused)?;
+            sealing.apply(&mut new.metadata);
+            let encrypted = encryption::describe(&new.metadata, asked.customer_key());
+            Ok((call.store.create_upload(new).await?, encrypted))
         }
     });
-    let made = made
+    let (made, encrypted) = made
         .await
         .map_err(|error| write_error(error, &WriteCondition::Always))?;
     let answer = InitiateAnswer {
@@ -252,7 +263,7 @@ async fn create(call: &Call<'_>, request: &CreateMultipartUpload) -> Result<Repl
         key: request.key.clone(),
         checksum: request.checksum,
     };
-    Ok(answer.into_reply())
+    Ok(answer.into_reply().with_encryption(encrypted))
 }
 
 /// AbortMultipartUpload.
@@ -287,6 +298,9 @@ async fn complete(call: &Call<'_>, body: Body<'_>, request: &CompleteMultipartUp
     let parts = document.parts.iter().map(|part| listed(&row, upload_id, part));
     let parts = parts.collect::<Result<Vec<_>>>()?;
     check_composite(&row, &document.parts)?;
+    encryption::same_key(&row.metadata, request.customer_key.as_ref())?;
+    let encrypted = encryption::describe(&row.metadata, request.customer_key.as_ref());
+    call.progress.encrypts(&encrypted);
     call.progress.takes_long();
     let completed = call.decided(bucket, |actor, bucket| {
         let complete = CompleteRequest {
@@ -315,7 +329,10 @@ async fn complete(call: &Call<'_>, body: Body<'_>, request: &CompleteMultipartUp
         etag: etag(&completed.etag),
         checksum: completed.checksum.as_ref().and_then(object_checksum),
     };
-    Ok(answer.into_reply().with_version(shown(completed.version)))
+    Ok(answer
+        .into_reply()
+        .with_encryption(encrypted)
+        .with_version(shown(completed.version)))
 }
 
 /// The upload that parts may be added to.

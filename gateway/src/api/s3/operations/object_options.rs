@@ -2,6 +2,7 @@
 //! reads and judges its own part.
 
 use super::acl::AskedAcl;
+use super::encryption::AskedEncryption;
 use super::object_lock::{self, AskedLock};
 use super::{lifecycle, replication, website};
 use crate::api::s3::Head;
@@ -17,6 +18,8 @@ use ullage_model::namespace::rows::{Metadata, VersionRow};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ObjectOptions {
     pub(super) acl: AskedAcl,
+    /// Applied by whoever stores the bytes, as they depend on it.
+    pub(super) encryption: AskedEncryption,
     pub(super) lock: AskedLock,
     pub(super) redirect: Option<String>,
 }
@@ -25,6 +28,7 @@ impl ObjectOptions {
     pub(super) fn read(head: &Head<'_>) -> Result<Self> {
         Ok(Self {
             acl: AskedAcl::read(head)?,
+            encryption: AskedEncryption::read(head)?,
             lock: AskedLock::read(head)?,
             redirect: website::asked_redirect(head)?,
         })

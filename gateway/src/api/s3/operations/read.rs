@@ -1,9 +1,10 @@
 //! GetObject and HeadObject. What cannot be verified never leaves: if the first bytes fail, the answer is an
 //! error; if later ones do, the connection breaks off.
 
-use super::operation::Here::Partly;
+use super::encryption;
+use super::operation::Here::Yes;
 use super::operation::{Handler, Operation, Work, answer_bodiless};
-use super::{headers, object_options, release};
+use super::{object_options, release};
 use crate::api::s3::answer::{ObjectInfo, PartInfo, ReadAnswer};
 use crate::api::s3::call::authorize::{Need, Needs, READ};
 use crate::api::s3::call::convert::{checksum, etag, object_checksum, object_headers, time};
@@ -20,6 +21,7 @@ use crate::api::s3::versioning::version_id;
 use crate::api::s3::{Head, Reply};
 use crate::data::get::{FoundVersion, ObjectName};
 use crate::data::settings::Bucket;
+use crate::kek::CustomerKey;
 use futures::StreamExt as _;
 use http::StatusCode;
 use std::sync::Arc;
@@ -29,14 +31,14 @@ use ullage_model::wire::metad::{ByteRange, LocatedPart};
 
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
-        here: Partly(
+        here: Yes(
             "conditions, one range in all forms (several are answered whole), `If-Range`, `partNumber`, \
              `versionId`, `response-*` (not for anonymous callers), `x-amz-checksum-mode`, \
-             `x-amz-tagging-count`; [`x-ullage-release`](checkout.md#with-any-s3-client)",
+             `x-amz-tagging-count`, SSE-C; tells encryption, lock, expiration, \
+             replication status and redirect; [`x-ullage-release`](checkout.md#with-any-s3-client)",
         ),
         parameters: PARAMETERS,
-        headers: &[release::OFFER],
-        refuses: &[headers::CUSTOMER_KEYS],
+        headers: &[release::OFFER, encryption::CUSTOMER_ALGORITHM],
         work: Work::Handler(&Handler {
             read: ReadObject::read,
             needs: ReadObject::needs,
@@ -45,13 +47,13 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ..Operation::new("GetObject", Get.object(&[]))
     },
     Operation {
-        here: Partly(
+        here: Yes(
             "conditions, ranges, `partNumber`, `versionId`, `response-*` (not for anonymous callers), \
-             `x-amz-checksum-mode`, `x-amz-tagging-count`; [`x-ullage-release`](checkout.md#with-any-s3-client)",
+             `x-amz-checksum-mode`, `x-amz-tagging-count`, SSE-C; tells encryption, lock, expiration, \
+             replication status and redirect; [`x-ullage-release`](checkout.md#with-any-s3-client)",
         ),
         parameters: PARAMETERS,
-        headers: &[release::OFFER],
-        refuses: &[headers::CUSTOMER_KEYS],
+        headers: &[release::OFFER, encryption::CUSTOMER_ALGORITHM],
         work: Work::Handler(&Handler {
             read: ReadObject::read,
             needs: ReadObject::needs,
@@ -94,6 +96,8 @@ pub struct ReadObject {
     pub checksum_mode: bool,
     /// `x-ullage-release: offer`: the client wants to release the object once it has arrived.
     pub offer: bool,
+    /// The key that the request brings for SSE-C.
+    pub customer_key: Option<CustomerKey>,
 }
 
 impl ReadObject {
@@ -138,6 +142,7 @@ impl ReadObject {
             overrides: ResponseOverrides::parse(head)?,
             checksum_mode,
             offer,
+            customer_key: encryption::customer_key(head)?,
         })
     }
 
@@ -165,6 +170,8 @@ pub(super) async fn get(call: &Call<'_>, request: &ReadObject) -> Result<Answer>
         .await
         .map_err(|error| write_error(error, &WriteCondition::Always))?;
     let mut object = found(object, "GET", &request.key, version_id)?;
+    encryption::refuse_method(call).await?;
+    let encrypted = encryption::unlock(call, &mut object, request.customer_key.as_ref())?;
     let described = object_options::describe(call, &bucket, &request.key, &object.version);
     let info = info(&mut object.version, object.part.as_ref());
     let answer = match info.answer(request) {
@@ -177,6 +184,7 @@ pub(super) async fn get(call: &Call<'_>, request: &ReadObject) -> Result<Answer>
     };
     let mut reply = reply
         .with_version(shown(object.version_name))
+        .with_encryption(encrypted)
         .with_headers(described);
     offer(call, request, (&bucket, &object.version), &mut reply).await?;
     let Some(range) = range else {
@@ -204,10 +212,16 @@ pub(super) async fn head(call: &Call<'_>, request: &ReadObject) -> Result<Reply>
         request.version_id.as_deref(),
     );
     let (mut found, bucket) = look_at(call, "HEAD", named, request.part_number).await?;
+    encryption::refuse_method(call).await?;
+    encryption::check_read(call, &found.version.metadata, request.customer_key.as_ref())?;
+    let encrypted = encryption::describe(&found.version.metadata, request.customer_key.as_ref());
     let described = object_options::describe(call, &bucket, &request.key, &found.version);
     match info(&mut found.version, found.part.as_ref()).answer(request) {
         Ok(ReadAnswer::NotModified(reply) | ReadAnswer::Bytes(reply, _)) => {
-            let mut reply = reply.with_version(shown(found.name)).with_headers(described);
+            let mut reply = reply
+                .with_version(shown(found.name))
+                .with_encryption(encrypted)
+                .with_headers(described);
             offer(call, request, (&bucket, &found.version), &mut reply).await?;
             Ok(reply)
         }

@@ -1,6 +1,7 @@
 //! Ullage's own: a client says that an object has arrived, and the store lets go of it. GetObject and HeadObject offer it with a
 //! token; here the token comes back, with a digest of what arrived.
 
+use super::encryption;
 use super::operation::Here::Yes;
 use super::operation::{Handler, Operation, Work, answer_bodiless};
 use super::read::{WHOLE, look_at, object_name};
@@ -356,7 +357,12 @@ async fn read_again(
     let object = object
         .found()
         .filter(|object| object.version.version == offer.version);
-    let object = object.ok_or_else(replaced)?;
+    let mut object = object.ok_or_else(replaced)?;
+    encryption::unlock(
+        call,
+        &mut object,
+        encryption::customer_key(call.request.head)?.as_ref(),
+    )?;
     let mut digest = ChecksumHasher::new(request.digest.algorithm());
     let mut bytes = object.read(0, u64::MAX);
     while let Some(more) = bytes.next().await.map_err(s3_error)? {

@@ -1,6 +1,7 @@
 //! Operations that bring bytes: PutObject and UploadPart. The body is decoded and verified while the data path
 //! pulls it; what it becomes is said after its last byte, so that a wrong digest changes nothing.
 
+use super::encryption;
 use super::headers;
 use super::multipart::open_upload;
 use super::object_options::ObjectOptions;
@@ -29,6 +30,8 @@ use crate::data::put::Upload;
 use crate::data::put::finalize::{ObjectFinish, PartFinish};
 use crate::data::put::plan::PutRequest;
 use crate::data::settings::{Bucket, bucket_ref};
+use crate::data::store::encryption::Sealing;
+use crate::kek::{CustomerKey, ObjectKey};
 use crate::policy::Action;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -40,11 +43,11 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         here: Yes(
             "Content-MD5, the ten checksums in header or trailer, all payload kinds; where the upload \
-             asked for a `COMPOSITE` checksum, every part must come with its own",
+             asked for a `COMPOSITE` checksum, every part must come with its own; SSE-C",
         ),
         body: BodyUse::Object,
-        headers: &[RESERVATION_HEADER],
-        refuses: &[headers::CUSTOMER_KEYS, headers::INTO_OBJECT],
+        headers: &[RESERVATION_HEADER, encryption::CUSTOMER_ALGORITHM],
+        refuses: &[headers::INTO_OBJECT],
         work: Work::Handler(&Handler {
             read: UploadPart::read,
             needs: |it| Needs::of_object(Action::PutObject, &it.upload.bucket, &it.upload.key),
@@ -59,9 +62,9 @@ pub(crate) const PUT_OBJECT: Operation = Operation {
     here: Partly(
         "Content-MD5, the ten checksums in header or trailer (CRC64NVME is made if none is sent), all \
          payload kinds, with or without a length, `If-Match` and `If-None-Match` with `*` and ETags, user \
-         metadata, tags, system headers, storage classes of the FAT, `x-amz-server-side-encryption: \
-         AES256`; canned ACLs; object lock, grants, SSE-C and SSE-KMS, `x-amz-write-offset-bytes` and \
-         website redirects are 501",
+         metadata, tags, system headers, storage classes of the FAT, [SSE-S3, SSE-KMS and SSE-C](encryption.md), \
+         ACLs and grants, [object lock](object-lock.md), website redirects, `x-amz-write-offset-bytes`; \
+         `aws:kms:dsse` and event holds are 501",
     ),
     body: BodyUse::Object,
     headers: &[
@@ -72,16 +75,13 @@ pub(crate) const PUT_OBJECT: Operation = Operation {
         "x-amz-grant-write",
         "x-amz-grant-write-acp",
         "x-amz-website-redirect-location",
-        "x-amz-server-side-encryption",
+        encryption::METHOD,
+        encryption::KMS_KEY,
+        encryption::CUSTOMER_ALGORITHM,
         "x-amz-storage-class",
         RESERVATION_HEADER,
     ],
-    refuses: &[
-        headers::CUSTOMER_KEYS,
-        headers::INTO_OBJECT,
-        headers::KMS,
-        headers::EVENT_HOLD,
-    ],
+    refuses: &[headers::INTO_OBJECT, headers::EVENT_HOLD],
     conditional: true,
     work: Work::Handler(&Handler {
         read: PutObject::read,
@@ -146,12 +146,15 @@ pub struct UploadPart {
     pub upload: UploadRequest,
     /// 1 to 10,000.
     pub part_number: u32,
+    /// The key that the request brings for SSE-C.
+    pub customer_key: Option<CustomerKey>,
 }
 
 impl UploadPart {
     fn read(head: &Head<'_>) -> Result<Self> {
         Ok(Self {
             upload: UploadRequest::read(head)?,
+            customer_key: encryption::customer_key(head)?,
             part_number: parse_part_number(head.parameter("partNumber")?.unwrap_or(""))?,
         })
     }
@@ -197,8 +200,11 @@ pub(super) async fn store_object<S: ByteSource>(
         md5: true,
         checksum: Some(DEFAULT_CHECKSUM),
     };
+    let asked = &request.options.encryption;
+    let sealing = asked.sealing(call, &bucket).await?;
     let mut upload = ObjectUpload {
         call,
+        sealing,
         body: DecodedBody::new(source, plan, wanted),
         actor: call.caller.actor,
         bucket,
@@ -208,6 +214,7 @@ pub(super) async fn store_object<S: ByteSource>(
     let stored = call.store.put(&put_request, &mut upload).await;
     let stored = stored.map_err(|error| write_error(error, &request.condition))?;
     let answer = StoredAnswer {
+        encryption: encryption::describe(&upload.metadata, asked.customer_key()),
         etag: etag(&stored.etag),
         checksum: stored
             .checksum
@@ -227,6 +234,9 @@ async fn upload_part(call: &Call<'_>, body: Body<'_>, request: &UploadPart) -> R
     body.plan.check_upload_checksum(checksum)?;
     call.require_checksum(body.plan.promised_checksum().algorithm())
         .await?;
+    let customer_key = request.customer_key.as_ref();
+    encryption::check_not_blocked(&bucket, customer_key)?;
+    let sealing = encryption::like(call, &row.metadata, customer_key).await?;
     let part = (upload_ref, request.part_number);
     quota::check_part(call, &bucket, part, body.plan.decoded_length()).await?;
     // A checksum that nobody asked for is made for the whole object's sake, and not shown.
@@ -243,6 +253,7 @@ async fn upload_part(call: &Call<'_>, body: Body<'_>, request: &UploadPart) -> R
     };
     let mut upload = PartUpload {
         call,
+        sealing,
         body: DecodedBody::new(body.wire, body.plan, wanted),
         actor: call.caller.actor,
         bucket,
@@ -260,7 +271,9 @@ async fn upload_part(call: &Call<'_>, body: Body<'_>, request: &UploadPart) -> R
             .and_then(object_checksum)
             .map(|object| object.checksum),
     };
-    Ok(answer.into_reply())
+    Ok(answer
+        .into_reply()
+        .with_encryption(encryption::describe(&row.metadata, customer_key)))
 }
 
 fn md5_of(digests: &BodyDigests) -> Result<Etag> {
@@ -278,11 +291,16 @@ struct ObjectUpload<'a, S> {
     bucket: Arc<Bucket>,
     request: &'a PutObject,
     metadata: Metadata,
+    sealing: Sealing,
 }
 
 impl<S: ByteSource> Upload for ObjectUpload<'_, S> {
     type Finish = ObjectFinish;
     type Refusal = S3Error;
+
+    fn object_key(&self) -> Option<&ObjectKey> {
+        self.sealing.key()
+    }
 
     async fn next(&mut self) -> Result<Option<Bytes>> {
         self.body.next().await
@@ -296,8 +314,15 @@ impl<S: ByteSource> Upload for ObjectUpload<'_, S> {
                 .options
                 .apply(self.call, &caller, &bucket, &mut self.metadata)
                 .await?;
+            self.sealing = self
+                .request
+                .options
+                .encryption
+                .sealing(self.call, &bucket)
+                .await?;
             (self.actor, self.bucket) = (caller.actor, bucket);
         }
+        self.sealing.apply(&mut self.metadata);
         Ok(ObjectFinish {
             actor: self.actor,
             bucket: bucket_ref(&self.bucket),
@@ -319,11 +344,16 @@ struct PartUpload<'a> {
     key: String,
     upload: UploadRef,
     number: u32,
+    sealing: Sealing,
 }
 
 impl Upload for PartUpload<'_> {
     type Finish = PartFinish;
     type Refusal = S3Error;
+
+    fn object_key(&self) -> Option<&ObjectKey> {
+        self.sealing.key()
+    }
 
     async fn next(&mut self) -> Result<Option<Bytes>> {
         self.body.next().await

@@ -1,0 +1,141 @@
+//! What a request says about encryption. Pure. No error repeats a customer's key.
+
+use super::{AES256, BUCKET_KEY, CONTEXT, CUSTOMER_ALGORITHM, CUSTOMER_KEY_MD5, KMS, KMS_KEY, METHOD, kms};
+use crate::api::s3::Head;
+use crate::api::s3::error::{ErrorCode, Result, S3Error};
+use crate::api::s3::md5::md5;
+use crate::kek::CustomerKey;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use std::collections::BTreeMap;
+use ullage_model::namespace::encryption::CONTEXT_BYTES_MAX;
+use zeroize::Zeroizing;
+
+/// How a new object is to be encrypted.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct AskedEncryption {
+    pub(super) method: Method,
+    pub(super) bucket_key: Option<bool>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) enum Method {
+    /// As the bucket says.
+    #[default]
+    Default,
+    /// SSE-S3.
+    Store,
+    Kms {
+        key: String,
+        context: String,
+    },
+    Customer(CustomerKey),
+}
+
+impl AskedEncryption {
+    pub(crate) fn read(head: &Head<'_>) -> Result<Self> {
+        let named = given(head, METHOD)?;
+        let (key, context) = (given(head, KMS_KEY)?, given(head, CONTEXT)?);
+        let wrong = |message: &'static str| S3Error::argument(METHOD, named.unwrap_or("null"), message);
+        let method = match (named, customer_key(head)?) {
+            (Some(_), Some(_)) => {
+                return Err(wrong(
+                    "Server Side Encryption with Customer provided key is incompatible with the encryption method specified",
+                ));
+            }
+            (Some(KMS), None) => Method::Kms {
+                key: kms::name_or_default(key)?,
+                context: context.map(checked_context).transpose()?.unwrap_or_default(),
+            },
+            (Some("aws:kms:dsse" | "aws:fsx"), None) => return Err(S3Error::header_not_offered(METHOD)),
+            (Some(other), None) if !other.eq_ignore_ascii_case(AES256) => {
+                return Err(wrong("The encryption method specified is not supported"));
+            }
+            _ if key.or(context).is_some() => {
+                return Err(wrong(
+                    "Server Side Encryption with KMS managed key requires HTTP header x-amz-server-side-encryption : aws:kms",
+                ));
+            }
+            (Some(_), None) => Method::Store,
+            (None, Some(customer)) => Method::Customer(customer),
+            (None, None) => Method::Default,
+        };
+        let bucket_key = given(head, BUCKET_KEY)?.map(|word| word.eq_ignore_ascii_case("true"));
+        Ok(Self { method, bucket_key })
+    }
+
+    /// Whether the request says how, and does not leave it to the bucket.
+    pub(crate) fn is_given(&self) -> bool {
+        self.method != Method::Default
+    }
+
+    pub(crate) fn customer_key(&self) -> Option<&CustomerKey> {
+        match &self.method {
+            Method::Customer(key) => Some(key),
+            Method::Default | Method::Store | Method::Kms { .. } => None,
+        }
+    }
+}
+
+/// The key that a request brings for its object.
+pub(crate) fn customer_key(head: &Head<'_>) -> Result<Option<CustomerKey>> {
+    key_in(
+        head,
+        [
+            CUSTOMER_ALGORITHM,
+            "x-amz-server-side-encryption-customer-key",
+            CUSTOMER_KEY_MD5,
+        ],
+    )
+}
+
+/// The key that a copy brings for its source.
+pub(crate) fn source_customer_key(head: &Head<'_>) -> Result<Option<CustomerKey>> {
+    key_in(
+        head,
+        [
+            "x-amz-copy-source-server-side-encryption-customer-algorithm",
+            "x-amz-copy-source-server-side-encryption-customer-key",
+            "x-amz-copy-source-server-side-encryption-customer-key-md5",
+        ],
+    )
+}
+
+fn key_in(head: &Head<'_>, [algorithm, key, digest]: [&'static str; 3]) -> Result<Option<CustomerKey>> {
+    let wrong = |name: &str, what: &str| {
+        let message = format!(
+            "Requests specifying Server Side Encryption with Customer provided keys must provide {what}."
+        );
+        S3Error::new(ErrorCode::InvalidArgument, message).with("ArgumentName", name)
+    };
+    let no_key = || wrong(key, "an appropriate secret key: 32 bytes in base64");
+    let (text, said) = match (given(head, algorithm)?, given(head, key)?, given(head, digest)?) {
+        (None, None, None) => return Ok(None),
+        (None, ..) => return Err(wrong(algorithm, "a valid encryption algorithm")),
+        (_, None, _) => return Err(no_key()),
+        (Some(AES256), Some(text), said) => (text, said.unwrap_or_default()),
+        _ => return Err(ErrorCode::InvalidEncryptionAlgorithmError.into()),
+    };
+    let bytes = Zeroizing::new(BASE64.decode(text).map_err(|_| no_key())?);
+    let customer = CustomerKey::new(&bytes, md5(&bytes)).ok_or_else(no_key)?;
+    if BASE64.encode(customer.md5()) != said {
+        return Err(wrong(digest, "the MD5 of that secret key"));
+    }
+    Ok(Some(customer))
+}
+
+fn checked_context(text: &str) -> Result<String> {
+    let is_pairs = |json: Vec<u8>| serde_json::from_slice::<BTreeMap<String, String>>(&json).is_ok();
+    if text.len() <= CONTEXT_BYTES_MAX && BASE64.decode(text).is_ok_and(is_pairs) {
+        return Ok(text.to_owned());
+    }
+    let message = format!(
+        "The encryption context must be a JSON object of strings, in at most {CONTEXT_BYTES_MAX} bytes of base64."
+    );
+    Err(S3Error::argument(CONTEXT, text, message))
+}
+
+/// An empty header says nothing.
+fn given<'a>(head: &'a Head<'_>, name: &'static str) -> Result<Option<&'a str>> {
+    Ok(head.amz(name)?.filter(|value| !value.is_empty()))
+}

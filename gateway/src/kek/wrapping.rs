@@ -1,0 +1,79 @@
+//! How one key wraps another.
+//!
+//! What is sealed is `salt (24 random bytes) || ciphertext || tag (16)`: AES-256-GCM with an all-zero nonce under the key
+//! `BLAKE3 keyed_hash(wrapping key, purpose || salt)`, and the thing it is bound to as associated data. A fresh key per
+//! sealing lifts the bound of 2^32 sealings that random 96-bit nonces would put on a key (NIST SP 800-38D, section 8.3).
+
+use crate::crypt::{KEY_BYTES, TAG, gcm_key};
+use crate::environment::Randomness;
+use aws_lc_rs::aead::{Aad, LessSafeKey, NONCE_LEN, Nonce};
+use bytes::Bytes;
+use std::fmt;
+use zeroize::Zeroizing;
+
+const SALT_BYTES: usize = 24;
+
+/// A key that wraps others.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct WrappingKey(pub(super) Zeroizing<[u8; KEY_BYTES]>);
+
+impl fmt::Debug for WrappingKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("WrappingKey")
+    }
+}
+
+impl WrappingKey {
+    pub(super) fn seal(
+        &self,
+        purpose: &[u8],
+        bound_to: &[u8],
+        plain: &[u8],
+        random: &dyn Randomness,
+    ) -> Bytes {
+        let mut bytes = Vec::with_capacity(SALT_BYTES + plain.len() + TAG);
+        bytes.resize(SALT_BYTES, 0);
+        random.fill(&mut bytes);
+        let key = self.sealing_key(purpose, &bytes);
+        bytes.extend_from_slice(plain);
+        let tag = key.seal_in_place_separate_tag(nonce(), Aad::from(bound_to), &mut bytes[SALT_BYTES..]);
+        // AES-256-GCM refuses only inputs beyond 64 GiB.
+        let Ok(tag) = tag else {
+            panic!("AES-256-GCM refused {} bytes", plain.len())
+        };
+        bytes.extend_from_slice(tag.as_ref());
+        Bytes::from(bytes)
+    }
+
+    /// `None` if it was sealed by another key, for something else, or was changed.
+    pub(super) fn open(&self, purpose: &[u8], bound_to: &[u8], sealed: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+        let (salt, rest) = sealed.split_at_checked(SALT_BYTES)?;
+        let (ciphertext, tag) = rest.split_last_chunk::<TAG>()?;
+        let mut plain = Zeroizing::new(vec![0; ciphertext.len()]);
+        self.sealing_key(purpose, salt)
+            .open_separate_gather(nonce(), Aad::from(bound_to), ciphertext, tag, &mut plain)
+            .ok()?;
+        Some(plain)
+    }
+
+    /// As [`WrappingKey::open`], of what must be a key.
+    pub(super) fn open_key(&self, purpose: &[u8], bound_to: &[u8], sealed: &[u8]) -> Option<Self> {
+        Self::from_slice(&self.open(purpose, bound_to, sealed)?)
+    }
+
+    /// `None` unless they are [`KEY_BYTES`].
+    pub(super) fn from_slice(bytes: &[u8]) -> Option<Self> {
+        Some(Self(Zeroizing::new(bytes.try_into().ok()?)))
+    }
+
+    fn sealing_key(&self, purpose: &[u8], salt: &[u8]) -> LessSafeKey {
+        let mut hasher = blake3::Hasher::new_keyed(&self.0);
+        hasher.update(purpose).update(salt);
+        let key = Zeroizing::new(*hasher.finalize().as_bytes());
+        gcm_key(&key)
+    }
+}
+
+fn nonce() -> Nonce {
+    Nonce::assume_unique_for_key([0; NONCE_LEN])
+}
