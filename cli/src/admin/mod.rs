@@ -19,6 +19,7 @@ mod reserve;
 mod settlement;
 mod signature;
 mod tables;
+mod targets;
 mod upgrade;
 mod vendors;
 mod what_if;
@@ -140,6 +141,12 @@ enum Command {
     /// Buckets: what they hold and what they may hold.
     #[command(subcommand)]
     Bucket(BucketCommand),
+    /// Where buckets may send events and replicas.
+    #[command(subcommand)]
+    Target(targets::TargetCommand),
+    /// Replication of buckets to other stores.
+    #[command(subcommand)]
+    Replication(targets::ReplicationCommand),
 }
 
 #[derive(Debug, Subcommand)]
@@ -417,6 +424,8 @@ async fn ask(client: &Client, command: &Command, as_json: bool) -> anyhow::Resul
         Command::User(UserCommand::Policy { name, policy: new }) => {
             policy(client, name, new.as_deref()).await
         }
+        Command::Target(command) => targets::ask(client, command).await,
+        Command::Replication(command) => targets::replication(client, command).await,
         Command::Bucket(command) => buckets::ask(client, command).await,
         Command::Key(KeyCommand::List) => client.get("/v1/keys", &[]).await,
         Command::Key(KeyCommand::Delete { access_key }) => {

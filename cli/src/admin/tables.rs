@@ -19,6 +19,7 @@ pub(super) fn table(command: &Command, answer: &Value) -> Table {
         | Command::Checkout(_)
         | Command::Release(_)
         | Command::Fat(FatCommand::Proof(_)) => Table::default(),
+        Command::Target(_) | Command::Replication(_) => super::targets::table(answer),
         Command::Backup(_) => Table::facts(answer),
         // The sentence stands above, the vendors have a list of their own.
         Command::Status => Table::facts(&without(answer, &["summary", "vendors", "moves", "waiting"])),

@@ -1,6 +1,7 @@
 //! A session: the gateway's replicated identity. Commands go out under its sequences, room is taken from its
 //! leases, reads are registered with it. Opening, renewing and upkeep are `session_keeper.rs`.
 
+pub(crate) mod origin;
 mod reserve;
 
 use crate::cluster::agent_client::AgentClient;
@@ -272,6 +273,7 @@ impl Session {
     /// A refusal; `OutcomeUnknown` when it could not be learned in time whether it was done; otherwise it was
     /// surely not done.
     pub async fn submit(&self, command: SessionCommand) -> Result<Reply, Error> {
+        let command = origin::attach(command, &*self.context.clock);
         let began = self.context.clock.monotonic();
         for _ in 0..ABANDONED_RETRIES {
             let sequence = self.sequences.take(&self.wake).await;

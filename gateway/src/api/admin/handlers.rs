@@ -10,6 +10,7 @@ mod reservations;
 mod room;
 mod routes;
 mod settlement;
+pub(super) mod targets;
 mod users;
 
 use super::error::{AdminError, Result};
@@ -54,6 +55,7 @@ impl AdminApi {
             Route::Vendors => json(&room::vendors(call, local_fats).await?),
             Route::RevokeVendor(vendor) => json(&members::revoke(call, vendor).await?),
             Route::TellVendor(vendor, word) => json(&upkeep::told(call, vendor, word).await?),
+            Route::Targets(route) => Box::pin(route.answer(call, &self.shared)).await,
             Route::Audits => json(&audits::list(call).await?),
             Route::Upkeep => json(&upkeep::upkeep(call).await?),
             Route::Settlement => json(&settlement::accounts(call).await?),

@@ -1,5 +1,6 @@
 //! The routes of the admin API, and which one a request asks for. What each answers is said in `handlers.rs`.
 
+use super::targets::TargetRoute;
 use crate::api::admin::error::{AdminError, Result};
 use crate::api::admin::members;
 use crate::api::admin::upkeep::Word;
@@ -15,6 +16,7 @@ pub(in crate::api::admin) enum Route {
     TellVendor(VendorId, Word),
     Upkeep,
     Audits,
+    Targets(TargetRoute),
     Settlement,
     Invite,
     Members,
@@ -68,6 +70,12 @@ pub const ROUTES: &[(&str, &str)] = &[
     ("POST", "/v1/vendors/{}/remove"),
     ("GET", "/v1/upkeep"),
     ("GET", "/v1/audits"),
+    ("GET", "/v1/targets"),
+    ("PUT", "/v1/targets/{}"),
+    ("DELETE", "/v1/targets/{}"),
+    ("POST", "/v1/targets/{}/test"),
+    ("GET", "/v1/replication/{}"),
+    ("POST", "/v1/replication/{}/resync"),
     ("GET", "/v1/settlement"),
     ("GET", "/v1/vendors/{}/copies"),
     ("POST", "/v1/invitations"),
@@ -128,6 +136,7 @@ impl Route {
             Self::TellVendor(_, Word::Maintenance) => ("POST", "/v1/vendors/{}/maintenance"),
             Self::TellVendor(_, Word::Remove) => ("POST", "/v1/vendors/{}/remove"),
             Self::Upkeep => ("GET", "/v1/upkeep"),
+            Self::Targets(route) => route.entry(),
             Self::Audits => ("GET", "/v1/audits"),
             Self::Settlement => ("GET", "/v1/settlement"),
             Self::Invite => ("POST", "/v1/invitations"),
@@ -196,6 +205,7 @@ pub(in crate::api::admin) fn route(
             None => return Err(no_route()),
         },
         ("upkeep", "") => Route::Upkeep,
+        (family @ ("targets" | "replication"), of) => Route::Targets(TargetRoute::of(method, family, of)),
         ("audits", "") => Route::Audits,
         ("settlement", "") => Route::Settlement,
         ("invitations", "") => Route::Invite,

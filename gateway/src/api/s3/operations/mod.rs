@@ -101,6 +101,9 @@ pub fn operations() -> impl Iterator<Item = &'static Operation> {
 /// S3's.
 pub(crate) async fn perform(call: &Call<'_>, body: Body<'_>, request: &dyn TypedRequest) -> Result<Answer> {
     call.admit().await?;
+    if call.request.head.headers().contains_key(replication::STATUS) {
+        Box::pin(replication::admit_replica(call)).await?;
+    }
     match request.perform(call, body).await {
         Err(error) => Err(naming_key(call.without_absence(error).await, call.request.head)),
         done => done,
