@@ -10,7 +10,7 @@ use tracing_subscriber::fmt::MakeWriter;
 
 /// Unless told otherwise: what is amiss, the audit log (`ullage_gateway::api::audit::AUDIT`), and changes of the metadata nodes
 /// (`ullage_metad::raft::MEMBERS`).
-const QUIET: &str = "warn,openraft=error,ullage_audit=info,ullage_members=info";
+const QUIET: &str = "warn,openraft=error,async_nats=off,ullage_audit=info,ullage_members=info";
 
 /// Counts errors from when there is a page to show them on.
 static ERRORS: OnceLock<IntCounter> = OnceLock::new();

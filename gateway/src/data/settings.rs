@@ -337,10 +337,14 @@ impl SettingsCache {
     /// # Errors
     /// `Rejected(NoSuchBucket)`, or when the metadata service does not answer.
     pub async fn bucket(&self, name: &str) -> Result<Arc<Bucket>, Error> {
-        match self.buckets.get(name, self.context.clock.monotonic()) {
-            Some(bucket) => Ok(bucket),
-            None => self.look_up_bucket(name).await,
+        let bucket = match self.buckets.get(name, self.context.clock.monotonic()) {
+            Some(bucket) => bucket,
+            None => self.look_up_bucket(name).await?,
+        };
+        if bucket.features.notifies {
+            crate::cluster::session::origin::note_notifications();
         }
+        Ok(bucket)
     }
 
     /// The bucket of this name as it was last looked up, however long ago: asks nobody, and is no ground to allow anything.

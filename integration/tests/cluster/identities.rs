@@ -160,6 +160,12 @@ const ADMIN_RULES: &[(&str, &str, Admin)] = &[
     ("POST", "/v1/vendors/{}/remove", Admin::Root),
     ("GET", "/v1/upkeep", Admin::Root),
     ("GET", "/v1/audits", Admin::Root),
+    ("GET", "/v1/targets", Admin::Root),
+    ("PUT", "/v1/targets/{}", Admin::Root),
+    ("DELETE", "/v1/targets/{}", Admin::Root),
+    ("POST", "/v1/targets/{}/test", Admin::Root),
+    ("GET", "/v1/replication/{}", Admin::Root),
+    ("POST", "/v1/replication/{}/resync", Admin::Root),
     ("GET", "/v1/settlement", Admin::Root),
     ("GET", "/v1/fat/history", Admin::Root),
     ("GET", "/v1/fat/why", Admin::Root),
@@ -834,6 +840,7 @@ async fn the_admin_api_is_the_root_users() -> anyhow::Result<()> {
                 "/v1/fat/why",
                 "/v1/fat/proof",
                 "/v1/users/policy",
+                "/v1/replication/{}",
             ]
             .contains(pattern)
         {

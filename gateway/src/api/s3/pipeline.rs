@@ -15,6 +15,7 @@ use crate::api::s3::refusal::Refusal;
 use crate::api::s3::{
     self, Authenticated, Credential, Head, Operation, Realm, Reply, RequestIds, S3Error, operations,
 };
+use crate::cluster::session::origin;
 use crate::data::store::Store;
 use crate::memory::Budget;
 use crate::proxies::Peer;
@@ -289,12 +290,13 @@ impl Api for S3Api {
         let mut body = RequestBody::new(incoming, &parts.headers, self.metrics.received.clone());
         // On the heap: the states of all operations together are too large for every connection's task.
         let mut work = {
+            let is_post = parts.method == Method::POST;
             let (api, parts, progress) = (Arc::clone(&self), Arc::clone(&parts), Arc::clone(&progress));
             let work = async move {
                 let answer = api.outcome(&parts, &mut body, (request_id, peer), &progress);
                 (answer.await, body)
             };
-            work.boxed()
+            origin::scope(peer.address, request_id, is_post, work).boxed()
         };
         let Some((answer, body)) = in_time(&mut work, &progress, self.shared.answer_patience).await else {
             let mut response = Reply::late()
