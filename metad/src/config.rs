@@ -6,6 +6,7 @@ use crate::raft::GroupConfig;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::path::PathBuf;
+use ullage_model::namespace::lifecycle::Day;
 use ullage_model::{address, units};
 
 /// Settings of one metadata node.
@@ -40,6 +41,8 @@ pub struct MetadConfig {
     pub audits_per_day: u32,
     /// How long a vendor may take for that, in ms.
     pub audit_answer_ms: u64,
+    /// For trials only: how long a day of lifecycle rules is, in ms, in place of 24 hours.
+    pub lifecycle_day_ms: Option<u64>,
     /// Interval of cluster-time ticks, in ms.
     pub tick_ms: u64,
     /// Bytes that must stay free on the file system of `data`, at most an eighth of it; below, writes are
@@ -89,6 +92,7 @@ impl MetadConfig {
             give_up_ms: ullage_model::limits::GIVE_UP_MS_DEFAULT,
             audits_per_day: 96,
             audit_answer_ms: 60_000,
+            lifecycle_day_ms: None,
             tick_ms: 1_000,
             free_mark_bytes: 256 * 1024 * 1024,
             ballast_bytes: 64 * 1024 * 1024,
@@ -131,6 +135,9 @@ pub struct MetadFile {
     /// A backup that a new cluster begins with, if `data` is empty and this node is the first of `peers`.
     #[serde(default)]
     pub restore_from: Option<PathBuf>,
+    /// For trials only: how long a day of lifecycle rules is, in ms, in place of 24 hours.
+    #[serde(default, deserialize_with = "units::milliseconds")]
+    pub lifecycle_day_ms: Option<u64>,
     /// Timings and sizes of the replication.
     #[serde(default)]
     pub raft: RaftSection,
@@ -256,6 +263,7 @@ impl MetadFile {
                 format!("{advertised} names no host that others can reach: set advertise"),
             ));
         }
+        check_lifecycle_day(self.lifecycle_day_ms)?;
         self.check_peers()?;
         self.check_timings()
     }
@@ -327,6 +335,20 @@ impl MetadFile {
             ));
         }
         Ok(())
+    }
+}
+
+/// Checks the setting `lifecycle_day_ms`.
+///
+/// # Errors
+/// [`Error::Setting`].
+pub fn check_lifecycle_day(day_ms: Option<u64>) -> Result<(), Error> {
+    match day_ms {
+        Some(ms) if !Day::LENGTHS_MS.contains(&ms) => Err(wrong(
+            "lifecycle_day_ms",
+            format!("{ms} ms is not {} ms to 24 hours", Day::LENGTHS_MS.start()),
+        )),
+        _ => Ok(()),
     }
 }
 

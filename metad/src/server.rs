@@ -351,6 +351,7 @@ impl MetadFile {
         let mut config = MetadConfig::new(self.data.clone()).in_its_own_process();
         self.advertised().clone_into(&mut config.advertise);
         config.restore_from.clone_from(&self.restore_from);
+        config.lifecycle_day_ms = self.lifecycle_day_ms;
         let vendors = &self.vendors;
         config.heartbeat_ms = vendors.heartbeat_ms.unwrap_or(config.heartbeat_ms);
         config.stale_ms = vendors.stale_ms.unwrap_or(config.stale_ms);

@@ -10,5 +10,6 @@ use crate::{fat, namespace};
 /// When the store fails, or [`StoreError::Inconsistent`] with what does not hold.
 pub fn check(rows: &impl Read) -> Result<(), StoreError> {
     fat::invariants::check(rows)?;
+    namespace::lifecycle::invariants::check(rows)?;
     namespace::invariants::check(rows)
 }

@@ -59,6 +59,10 @@ pub struct Options {
     /// those of all the others are empty.
     #[arg(long, value_name = "FILE", env = "ULLAGE_RESTORE_FROM")]
     restore_from: Option<PathBuf>,
+    /// For trials only: how long a day of lifecycle rules is. With 10s, objects that are to expire after 30 days are deleted
+    /// after five minutes, in every bucket [default: 24h].
+    #[arg(long, value_name = "TIME", value_parser = parse_milliseconds, env = "ULLAGE_LIFECYCLE_DAY_MS")]
+    lifecycle_day_ms: Option<u64>,
     #[command(flatten)]
     raft: Raft,
     #[command(flatten)]

@@ -210,6 +210,7 @@ async fn start_metad(
 ) -> anyhow::Result<Arc<Metad>> {
     let config = MetadConfig {
         first_copies: settings.copies,
+        lifecycle_day_ms: settings.lifecycle_day_ms,
         restore_from: settings.restore_from.clone(),
         ..MetadConfig::new(layout.metad())
     };

@@ -11,7 +11,7 @@ use ullage_gateway::config::{GatewayConfig, deserialize_listener, listener};
 use ullage_gateway::http::Ending;
 use ullage_gateway::proxies::TrustedProxies;
 use ullage_model::limits::{COPIES_MAX, SEGMENT_BYTES};
-use ullage_model::units::{parse_bytes, parse_seconds};
+use ullage_model::units::{parse_bytes, parse_milliseconds, parse_seconds};
 use ullage_model::{address, units};
 
 /// Vendors of one standalone store at most.
@@ -93,6 +93,11 @@ pub struct Options {
     /// Backup of the metadata to begin with, if the store has none any more: DIR/metad is empty or not there.
     #[arg(long, value_name = "FILE", env = "ULLAGE_RESTORE_FROM")]
     restore_from: Option<PathBuf>,
+    /// For trials only: how long a day of lifecycle rules is. With 10s, objects that are to expire after 30 days are deleted
+    /// after five minutes, in every bucket [default: 24h].
+    #[arg(long, value_name = "TIME", value_parser = parse_milliseconds, env = "ULLAGE_LIFECYCLE_DAY_MS")]
+    #[serde(deserialize_with = "units::milliseconds")]
+    lifecycle_day_ms: Option<u64>,
     /// Whether S3 takes Signature Version 2, which older clients and boto3's presigned URLs have, beside Version 4
     /// [default: true].
     #[arg(long, value_name = "BOOL", env = "ULLAGE_SIGNATURE_V2", value_parser = BoolishValueParser::new())]
@@ -153,6 +158,8 @@ pub struct Settings {
     pub inline_bytes: Option<u64>,
     /// Memory for uploads, if said.
     pub upload_memory: Option<u64>,
+    /// For trials only: how long a day of lifecycle rules is, in ms, in place of 24 hours.
+    pub lifecycle_day_ms: Option<u64>,
     /// Backup to begin with.
     pub restore_from: Option<PathBuf>,
     /// Whether S3 takes Signature Version 2.
@@ -213,6 +220,7 @@ impl Settings {
                 .unwrap_or(defaults.access_log_interval_s),
             inline_bytes: given.inline_bytes.or(file.inline_bytes),
             upload_memory: given.upload_memory.or(file.upload_memory),
+            lifecycle_day_ms: given.lifecycle_day_ms.or(file.lifecycle_day_ms),
             restore_from: given.restore_from.or(file.restore_from),
             signature_v2: given
                 .signature_v2
@@ -273,6 +281,9 @@ impl Settings {
             return bad(format!(
                 "--device-capacity {capacity}: a device needs {DEVICE_BYTES_MIN} bytes at least"
             ));
+        }
+        if let Err(error) = ullage_metad::config::check_lifecycle_day(self.lifecycle_day_ms) {
+            return bad(error.to_string());
         }
         if let Err(error) = self.gateway().check() {
             return bad(error.to_string());
@@ -356,6 +367,7 @@ mod tests {
         for (flags, named) in [
             (["--upload-memory", "1024"], "upload_memory"),
             (["--inline-bytes", "1000000"], "inline_bytes"),
+            (["--lifecycle-day-ms", "1"], "lifecycle_day_ms"),
             (["--region", ""], "region"),
             (["--tls-cert-file", "c"], "tls_key_file"),
             (["--trusted-proxies", "proxy-1"], "proxy-1"),

@@ -69,6 +69,7 @@ pub async fn run(home: MetadHome) -> anyhow::Result<()> {
         cluster_secret_file: PathBuf::new(),
         join_key_file: None,
         restore_from: None,
+        lifecycle_day_ms: None,
         raft: RaftSection {
             snapshot_after_bytes: Some(home.plan.log_bytes.0),
             keep_log_bytes: Some(home.plan.log_bytes.1),

@@ -1,7 +1,7 @@
 //! Figures that are read from the state when somebody asks for the metrics: room, vendors, leases, sessions,
 //! backlogs. What is counted row by row is counted up to a bound.
 
-use super::{Metad, account_metrics, reserved_room, upkeep, usable_room};
+use super::{Metad, account_metrics, lifecycle_metrics, reserved_room, upkeep, usable_room};
 use crate::error::Error;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
@@ -81,6 +81,7 @@ pub(super) fn register(metad: &Arc<Metad>, registry: &Registry) -> Result<(), Er
         gauges: Mutex::new(gauges),
     };
     registry.register(Box::new(collector)).map_err(refused)?;
+    lifecycle_metrics::register(metad, registry).map_err(refused)?;
     account_metrics::register(metad, registry).map_err(refused)
 }
 

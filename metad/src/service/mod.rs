@@ -10,6 +10,7 @@ mod erasures;
 mod gateway_calls;
 mod joining;
 mod leave;
+mod lifecycle_metrics;
 mod member_calls;
 mod offers;
 mod remembering;

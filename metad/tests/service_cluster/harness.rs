@@ -88,6 +88,7 @@ impl Cluster {
             cluster_secret_file: "unused".into(),
             join_key_file: self.join_key.clone(),
             restore_from: None,
+            lifecycle_day_ms: None,
             raft: RaftSection::default(),
             vendors: VendorsSection {
                 heartbeat_ms: Some(200),

@@ -6,6 +6,7 @@ use serde::Serialize;
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::fat::rows::{LeaseRow, LeaseState, LeaseVendorRow, RoomRow, VendorRow, VendorState};
 use ullage_model::ids::{DeviceId, VendorId};
+use ullage_model::namespace::lifecycle::LifecycleStatus;
 use ullage_model::wire::agent::DeviceState;
 use ullage_model::wire::metad::StatusReply;
 
@@ -55,6 +56,9 @@ pub(super) struct Status {
     leases: u64,
     erase_backlog: u64,
     release_queue: u64,
+    /// Absent if no bucket ever had lifecycle rules.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) lifecycle: Option<LifecycleStatus>,
     room: Room,
 }
 
@@ -74,6 +78,7 @@ impl Status {
             leases: reply.leases,
             erase_backlog: reply.erase_backlog,
             release_queue: reply.release_backlog,
+            lifecycle: None,
             room,
         }
     }

@@ -7,6 +7,7 @@ mod audits;
 mod checkouts;
 mod clock;
 mod drained;
+mod lifecycle;
 mod members;
 mod moves;
 mod past;
@@ -93,6 +94,7 @@ fn all() -> Vec<(&'static str, Box<dyn Duty>)> {
         ("members", Box::new(members::Members)),
         ("survey", Box::new(survey::Survey)),
         ("moves", Box::<moves::Moves>::default()),
+        ("lifecycle", Box::<lifecycle::Lifecycle>::default()),
         ("audits", Box::<audits::Audits>::default()),
     ]
 }

@@ -25,7 +25,9 @@ pub(super) async fn status(call: &Call, s3: Option<String>) -> Result<Status> {
     let upkeep = upkeep.map_err(|error| {
         tracing::debug!(error = error.message, "how copies do is not told");
     });
-    Ok(Status::new(&status, room, upkeep.ok(), s3))
+    let mut shown = Status::new(&status, room, upkeep.ok(), s3);
+    shown.lifecycle = call.store.lifecycle_status().await?;
+    Ok(shown)
 }
 
 /// All vendors with their devices.

@@ -1,32 +1,228 @@
-//! Operations of lifecycle.
+//! Lifecycle: a bucket's rules, what answers tell of them, and RestoreObject. The leader of the metadata service acts on the rules
+//! (`ullage_model::namespace::lifecycle`).
 
+mod read;
+mod write;
+
+use super::bucket_documents;
 use super::object_options::Headers;
-use super::operation::Operation;
-use crate::api::s3::call::Call;
-use crate::api::s3::route::Verb::{Delete, Get, Put};
-use crate::data::settings::Bucket;
+use super::operation::Here::{Partly, Yes};
+use super::operation::{Handler, Operation, Work, answer, answer_bodiless, document};
+use super::read::look_at;
+use crate::api::s3::Reply;
+use crate::api::s3::answer::deleted;
+use crate::api::s3::call::authorize::{Need, Needs};
+use crate::api::s3::call::convert::time;
+use crate::api::s3::call::errors::write_error;
+use crate::api::s3::call::{Body, Call, audited};
+use crate::api::s3::conditions::WriteCondition;
+use crate::api::s3::error::{ErrorCode, Result, S3Error};
+use crate::api::s3::percent::{self, Slash};
+use crate::api::s3::requests::{BucketRequest, ObjectRequest};
+use crate::api::s3::route::Verb::{Delete, Get, Post, Put};
+use crate::api::s3::xml::Element;
+use crate::data::put::PutError;
+use crate::data::settings::{Bucket, bucket_ref};
+use crate::policy::Action;
+use futures::{FutureExt as _, TryFutureExt as _};
+use http::StatusCode;
+use ullage_model::cluster_time::WallTime;
+use ullage_model::namespace::FEATURES_LEVEL;
+use ullage_model::namespace::lifecycle::{BucketLifecycle, Day, LifecycleProblem, SmallObjects, Subject};
 use ullage_model::namespace::rows::VersionRow;
 
 pub(super) const OPERATIONS: &[Operation] = &[
-    Operation::new("PutBucketLifecycleConfiguration", Put.bucket(&["lifecycle"])),
-    Operation::new("GetBucketLifecycleConfiguration", Get.bucket(&["lifecycle"])),
-    Operation::new("DeleteBucketLifecycle", Delete.bucket(&["lifecycle"])),
+    Operation {
+        here: Yes("[lifecycle.md](lifecycle.md); also the older form, PutBucketLifecycle"),
+        body: document(RULES_DOCUMENT_BYTES_MAX),
+        work: Work::Handler(&Handler {
+            read: BucketRequest::read,
+            needs: |it| Needs::of_bucket(Action::PutLifecycleConfiguration, &it.bucket),
+            perform: |call, body, it| answer(put(call, body, it)),
+        }),
+        ..Operation::new("PutBucketLifecycleConfiguration", Put.bucket(&["lifecycle"]))
+    },
+    Operation {
+        here: Yes("each rule in the form it was given"),
+        work: Work::Handler(&Handler {
+            read: BucketRequest::read,
+            needs: |it| Needs::of_bucket(Action::GetLifecycleConfiguration, &it.bucket),
+            perform: |call, body, it| answer_bodiless(body, get(call, it)),
+        }),
+        ..Operation::new("GetBucketLifecycleConfiguration", Get.bucket(&["lifecycle"]))
+    },
+    Operation {
+        here: Yes("nothing expires after its answer"),
+        work: Work::Handler(&Handler {
+            read: BucketRequest::read,
+            needs: |it| Needs::of_bucket(Action::PutLifecycleConfiguration, &it.bucket),
+            perform: |call, body, it| answer_bodiless(body, configure(call, it, None).map_ok(|()| deleted())),
+        }),
+        ..Operation::new("DeleteBucketLifecycle", Delete.bucket(&["lifecycle"]))
+    },
+    Operation {
+        here: Partly(
+            "InvalidObjectState, as for any object that is not archived: every class is read at once",
+        ),
+        parameters: &["versionId"],
+        body: document(RESTORE_DOCUMENT_BYTES_MAX),
+        work: Work::Handler(&Handler {
+            read: ObjectRequest::read,
+            needs: |it| {
+                let (bucket, key, version) = it.named();
+                Needs::Of(vec![Need::version(
+                    (Action::RestoreObject, Action::RestoreObject),
+                    bucket,
+                    key,
+                    version,
+                )])
+            },
+            perform: |call, body, it| answer(restore(call, body, it)),
+        }),
+        ..Operation::new("RestoreObject", Post.object(&["restore"]))
+    },
 ];
 
-impl From<&ullage_model::namespace::lifecycle::LifecycleProblem> for crate::api::s3::S3Error {
-    fn from(problem: &ullage_model::namespace::lifecycle::LifecycleProblem) -> Self {
-        Self::new(
-            crate::api::s3::error::ErrorCode::InvalidRequest,
-            problem.to_string(),
-        )
+/// A thousand rules of a KiB each.
+const RULES_DOCUMENT_BYTES_MAX: u64 = 1024 * 1024;
+/// Days, a tier and a description.
+const RESTORE_DOCUMENT_BYTES_MAX: u64 = 64 * 1024;
+/// The end of the year 9999, in ms since 1970: HTTP has no later dates.
+const LAST_DATE: WallTime = WallTime(253_402_300_799_000);
+
+const CONFIGURATION: &str = "LifecycleConfiguration";
+const MINIMUM_SIZE: &str = "x-amz-transition-default-minimum-object-size";
+
+fn minimum_size(small_objects: SmallObjects) -> &'static str {
+    match small_objects {
+        SmallObjects::Stay => "all_storage_classes_128K",
+        SmallObjects::ByClass => "varies_by_storage_class",
     }
 }
 
+async fn put(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result<Reply> {
+    call.require_level(FEATURES_LEVEL, "A lifecycle configuration")
+        .await?;
+    let small_objects = match call
+        .request
+        .head
+        .amz(MINIMUM_SIZE)?
+        .filter(|text| !text.is_empty())
+    {
+        None => SmallObjects::default(),
+        Some(text) => [SmallObjects::Stay, SmallObjects::ByClass]
+            .into_iter()
+            .find(|it| minimum_size(*it).eq_ignore_ascii_case(text))
+            .ok_or_else(|| {
+                S3Error::new(
+                    ErrorCode::InvalidRequest,
+                    format!("Invalid TransitionDefaultMinimumObjectSize found: {text:.64}"),
+                )
+            })?,
+    };
+    let lifecycle = BucketLifecycle {
+        rules: read::rules(&body.document().await?)?,
+        small_objects,
+    };
+    if !lifecycle.is_bounded() {
+        return Err((&LifecycleProblem::OutOfBounds).into());
+    }
+    configure(call, request, Some(&lifecycle)).await?;
+    Ok(Reply::empty(StatusCode::OK).with_headers([(MINIMUM_SIZE, minimum_size(small_objects).to_owned())]))
+}
+
+async fn configure(call: &Call<'_>, request: &BucketRequest, rules: Option<&BucketLifecycle>) -> Result<()> {
+    let done = call.decided(&request.bucket, |actor, bucket| async move {
+        // Below the level there are none to delete.
+        if call.has_level(FEATURES_LEVEL).await.map_err(PutError::Refused)? {
+            call.store
+                .configure_lifecycle(actor, bucket_ref(&bucket), rules.cloned())
+                .await?;
+        }
+        Ok(())
+    });
+    let done = done.map_err(|error| write_error(error, &WriteCondition::Always));
+    audited(call, &request.bucket, done.boxed()).await
+}
+
+async fn get(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
+    let bucket = bucket_documents::fresh(call, &request.bucket).await?;
+    let Some(lifecycle) = &bucket.features.lifecycle else {
+        return Err(
+            S3Error::from(ErrorCode::NoSuchLifecycleConfiguration).with("BucketName", &request.bucket)
+        );
+    };
+    let minimum = minimum_size(lifecycle.small_objects).to_owned();
+    Ok(Reply::xml(write::document(&lifecycle.rules)).with_headers([(MINIMUM_SIZE, minimum)]))
+}
+
+async fn restore(call: &Call<'_>, body: Body<'_>, request: &ObjectRequest) -> Result<Reply> {
+    let document = body.document().await?;
+    if !document.is_empty() {
+        Element::parse(&document, "RestoreRequest")?;
+    }
+    let (found, _) = look_at(call, "POST", request.named(), None).await?;
+    let message = "Restore is not allowed for the object's current storage class: it can be read as it is.";
+    Err(S3Error::new(ErrorCode::InvalidObjectState, message).with("StorageClass", found.version.class))
+}
+
+/// Tells when a version expires, unless it was asked for by its id: then it may be a noncurrent one.
 pub(super) fn describe(
-    _call: &Call<'_>,
-    _bucket: &Bucket,
-    _key: &str,
-    _version: &VersionRow,
-    _headers: &mut Headers,
+    call: &Call<'_>,
+    bucket: &Bucket,
+    key: &str,
+    version: &VersionRow,
+    headers: &mut Headers,
 ) {
+    if bucket.features.lifecycle.is_some() && matches!(call.request.head.parameter("versionId"), Ok(None)) {
+        headers.extend(expiration(bucket, Subject::of(key, version)));
+    }
+}
+
+/// `x-amz-expiration` of a current version, if a rule has it expire.
+pub(super) fn expiration(bucket: &Bucket, subject: Subject<'_>) -> Option<(&'static str, String)> {
+    let (due, rule) = bucket
+        .features
+        .lifecycle
+        .as_ref()?
+        .expiration(subject, Day::REAL)?;
+    let value = format!(
+        "expiry-date=\"{}\", rule-id=\"{}\"",
+        http_date(due),
+        percent::encode(&rule.id, Slash::Keep)
+    );
+    Some(("x-amz-expiration", value))
+}
+
+/// When an upload is aborted and by which rule, if by any.
+pub(super) fn abort(bucket: &Bucket, key: &str, begun: WallTime) -> Headers {
+    let rules = bucket.features.lifecycle.as_ref();
+    let Some((due, rule)) = rules.and_then(|it| it.abort(key, begun, Day::REAL)) else {
+        return Headers::new();
+    };
+    // Clients do not decode this one: it is encoded only where it could not stand in a header.
+    let is_plain = rule.id.bytes().all(|byte| matches!(byte, b' '..=b'~'));
+    let id = if is_plain {
+        rule.id.clone()
+    } else {
+        percent::encode(&rule.id, Slash::Keep)
+    };
+    vec![("x-amz-abort-date", http_date(due)), ("x-amz-abort-rule-id", id)]
+}
+
+fn http_date(due: WallTime) -> String {
+    time(due.min(LAST_DATE)).http_date()
+}
+
+impl From<&LifecycleProblem> for S3Error {
+    fn from(problem: &LifecycleProblem) -> Self {
+        let code = match problem {
+            LifecycleProblem::OutOfBounds => ErrorCode::InvalidRequest,
+            LifecycleProblem::NoSuchClass(_) => ErrorCode::InvalidStorageClass,
+        };
+        Self::new(
+            code,
+            format!("The lifecycle configuration is not valid: {problem}."),
+        )
+    }
 }

@@ -68,6 +68,5 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation::new("ListObjectAnnotations", Get.object(&["annotation"])),
     Operation::new("GetObjectTorrent", Get.object(&["torrent"])),
     Operation::new("PutObjectAnnotation", Put.object(&["annotation"])),
-    Operation::new("RestoreObject", Post.object(&["restore"])),
     Operation::new("DeleteObjectAnnotation", Delete.object(&["annotation"])),
 ];

@@ -194,7 +194,8 @@ async fn parts(call: &Call<'_>, request: &ListParts) -> Result<Reply> {
         storage_class: row.class,
         checksum: row.checksum.map(|(named, of)| (algorithm(named), kind(of))),
     };
-    Ok(held(memory, answer.into_reply(request)))
+    let abort = super::lifecycle::abort(&bucket, &row.key, row.initiated);
+    Ok(held(memory, answer.into_reply(request).with_headers(abort)))
 }
 
 fn part_entry(part: UploadedPart, is_shown: bool) -> PartEntry {
