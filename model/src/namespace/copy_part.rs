@@ -31,6 +31,10 @@ pub fn copy<R: Read>(step: &mut Step<'_, R>, command: &CopyPart) -> Result<Reply
     let bucket = command.source.bucket;
     let source = copy::source(step, bucket, &command.source_key, command.version)?;
     if source.class != upload.class {
+        // A lifecycle rule may have changed it since the gateway looked.
+        if step.level >= super::FEATURES_LEVEL {
+            return Err(Rejection::SourceChanged.into());
+        }
         let what = format!("a part of {} in {}", source.class, upload.class);
         return Err(Rejection::Invalid(what).into());
     }
