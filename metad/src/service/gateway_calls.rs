@@ -14,6 +14,7 @@ use ullage_model::fat::{placement, query};
 use ullage_model::ids::{Epoch, KekId, SessionId};
 use ullage_model::limits::SESSION_MS;
 use ullage_model::namespace;
+use ullage_model::namespace::lifecycle::LifecycleCommand;
 use ullage_model::rejection::Rejection;
 use ullage_model::wire::metad::{
     MetadError, OpenSessionReply, OpenSessionRequest, Query, QueryManyReply, QueryManyRequest, QueryReply,
@@ -375,9 +376,11 @@ impl Metad {
 /// disk is nearly full.
 fn adds_data(command: &SessionCommand) -> bool {
     match command {
+        SessionCommand::Lifecycle(it) => matches!(**it, LifecycleCommand::Configure { rules: Some(_), .. }),
         SessionCommand::Allocate { .. }
         | SessionCommand::AllocateReserved { .. }
         | SessionCommand::Reserve { .. }
+        | SessionCommand::Edit(_)
         | SessionCommand::Slice(_)
         | SessionCommand::NotedSlice { .. }
         | SessionCommand::FinalizeObject(_)
@@ -411,6 +414,12 @@ fn adds_data(command: &SessionCommand) -> bool {
         | SessionCommand::SetUserPolicy { .. }
         | SessionCommand::SetBucketAccess { .. }
         | SessionCommand::SetObjectAcl { .. }
+        | SessionCommand::Lock(_)
+        | SessionCommand::Identity(_)
+        | SessionCommand::Grants(_)
+        | SessionCommand::Encryption(_)
+        | SessionCommand::Outbox(_)
+        | SessionCommand::Reports(_)
         | SessionCommand::DeleteAccessKey { .. }
         | SessionCommand::SetBucketDocument { document: None, .. } => false,
     }

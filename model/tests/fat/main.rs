@@ -13,6 +13,7 @@ mod class_rules;
 mod cluster;
 mod epochs;
 mod leases;
+mod lifecycle;
 mod names;
 mod past;
 #[cfg(feature = "planted-defects")]

@@ -42,7 +42,7 @@ fn put_and_get() {
     let stored = StoredAnswer {
         etag: etag.clone(),
         checksum: digests.checksum,
-        encryption: Vec::new(),
+        headers: Vec::new(),
     }
     .into_reply();
     assert_eq!(stored.headers["etag"], "\"5d41402abc4b2a76b9719d911017c592\"");

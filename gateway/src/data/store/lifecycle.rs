@@ -27,7 +27,10 @@ impl Store {
             now: self.wall(),
         };
         let done = self
-            .submit(SessionCommand::Lifecycle(command), Some((actor, bucket)))
+            .submit(
+                SessionCommand::Lifecycle(Box::new(command)),
+                Some((actor, bucket)),
+            )
             .await;
         self.engine.directory.forget(actor.user, bucket.bucket);
         expect_answer!(done?, Reply::Done => (), "configure lifecycle rules")

@@ -14,6 +14,7 @@ impl Duty for Lifecycle {
         let state = turn.metad.stale();
         let rows = state.snapshot();
         let day = turn.metad.config().lifecycle_day_ms.map_or(Day::REAL, Day);
+        self.0.pause_walks(turn.metad.space().is_low());
         let Some(step) = self.0.next(&rows, day)? else {
             return Ok(Next::Rest);
         };

@@ -20,9 +20,15 @@ pub struct Agenda {
     /// The bucket from which on the next walk is looked for.
     next_bucket: u64,
     walk_is_next: bool,
+    walks_paused: bool,
 }
 
 impl Agenda {
+    /// Walks make the metadata grow: they wait while its disk is nearly full. What is due goes on.
+    pub fn pause_walks(&mut self, paused: bool) {
+        self.walks_paused = paused;
+    }
+
     /// The step that is due by `rows`, one consistent state, for a leader whose days are so long.
     ///
     /// # Errors
@@ -43,7 +49,7 @@ impl Agenda {
         }
         let due = self.due(rows, &clock)?;
         self.walk_is_next = !self.walk_is_next;
-        if self.walk_is_next || due.is_none() {
+        if !self.walks_paused && (self.walk_is_next || due.is_none()) {
             return Ok(self.walk(rows)?.or(due));
         }
         Ok(due)

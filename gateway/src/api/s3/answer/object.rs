@@ -22,10 +22,13 @@ pub(super) const ENCRYPTION: (HeaderName, HeaderValue) = (
 );
 
 impl Reply {
-    /// The same with these headers, if there are any, in place of the one that says SSE-S3.
+    /// The same with these headers. Those of encryption among them stand in place of the one that says SSE-S3.
     #[must_use]
     pub fn with_encryption(mut self, headers: Vec<(&'static str, String)>) -> Self {
-        if !headers.is_empty() {
+        if headers
+            .iter()
+            .any(|(name, _)| name.starts_with("x-amz-server-side-encryption"))
+        {
             self.headers.remove(ENCRYPTION.0);
         }
         self.with_headers(headers)
@@ -213,8 +216,8 @@ pub struct StoredAnswer {
     pub etag: ETag,
     /// The object's checksum.
     pub checksum: Option<Checksum>,
-    /// See [`Reply::with_encryption`].
-    pub encryption: Vec<(&'static str, String)>,
+    /// Of its encryption and its expiry: see [`Reply::with_encryption`].
+    pub headers: Vec<(&'static str, String)>,
 }
 
 impl StoredAnswer {
@@ -224,7 +227,7 @@ impl StoredAnswer {
         reply.set(header::ETAG, &self.etag.quoted());
         reply.headers.insert(ENCRYPTION.0, ENCRYPTION.1);
         write_checksum(&mut reply, self.checksum.map(ObjectChecksum::full).as_ref());
-        reply.with_encryption(self.encryption)
+        reply.with_encryption(self.headers)
     }
 }
 
@@ -283,7 +286,7 @@ impl WrittenPart {
         let mut reply = StoredAnswer {
             etag: self.etag,
             checksum: self.checksum,
-            encryption: Vec::new(),
+            headers: Vec::new(),
         }
         .into_reply();
         reply.headers.remove(CHECKSUM_TYPE);

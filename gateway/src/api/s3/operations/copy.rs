@@ -38,6 +38,7 @@ use bytes::Bytes;
 use std::sync::Arc;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::ids::VersionName;
+use ullage_model::namespace::lifecycle::Subject;
 use ullage_model::namespace::rows::{Checksum, Etag, Metadata};
 
 pub(super) const OPERATIONS: &[Operation] = &[Operation {
@@ -184,11 +185,11 @@ async fn object(call: &Call<'_>, request: &CopyObject) -> Result<Reply> {
         };
         copying.copy()
     });
-    let (copied, of_source, encrypted) = copied.await?;
+    let (copied, of_source, headers) = copied.await?;
     let answer = copy_answer(&copied.etag, copied.checksum.as_ref(), copied.modified);
     Ok(answer
         .into_reply()
-        .with_encryption(encrypted)
+        .with_encryption(headers)
         .with_version(shown(copied.version))
         .with_source_version(shown(of_source)))
 }
@@ -215,7 +216,7 @@ struct Copying<'a> {
 }
 
 impl Copying<'_> {
-    /// The copy, how answers name the version it was made of, and what they tell of its encryption.
+    /// The copy, how answers name the version it was made of, and what they tell of its encryption and its expiry.
     async fn copy(
         mut self,
     ) -> std::result::Result<(Copied, Option<VersionName>, Headers), PutError<S3Error>> {
@@ -231,12 +232,25 @@ impl Copying<'_> {
         self.call.progress.encrypts(&encrypted);
         self.call.progress.takes_long();
         let of_source = source.shown;
-        let (copied, encrypted) = if may_share && source.version.class == self.class {
+        let (request, target, bytes) = (self.request, Arc::clone(&self.target), source.version.bytes);
+        let tags = request
+            .tags
+            .as_ref()
+            .map_or(&source.version.metadata.tags, |tags| &tags.0)
+            .clone();
+        let (copied, mut headers) = if may_share && source.version.class == self.class {
             (self.by_reference(source).await?, encrypted)
         } else {
             self.by_bytes(source).await?
         };
-        Ok((copied, of_source, encrypted))
+        let subject = Subject {
+            key: &request.key,
+            bytes,
+            tags: &tags,
+            made: copied.modified,
+        };
+        headers.extend(super::lifecycle::expiration(&target, subject));
+        Ok((copied, of_source, headers))
     }
 
     fn encrypted(&self) -> Headers {

@@ -2,6 +2,7 @@
 
 use super::encryption;
 use super::headers;
+use super::lifecycle;
 use super::object_options::ObjectOptions;
 use super::operation::Here::{Partly, Yes};
 use super::operation::{Handler, Operation, Work, answer, answer_bodiless};
@@ -35,6 +36,7 @@ use crate::kek::CustomerKey;
 use crate::policy::Action;
 use bytes::Bytes;
 use ullage_model::command::{ListedPart, UploadRef};
+use ullage_model::namespace::lifecycle::Subject;
 use ullage_model::namespace::rows::{self, Etag, UploadRow, UploadState};
 use ullage_model::rejection::Rejection;
 
@@ -250,11 +252,12 @@ async fn create(call: &Call<'_>, request: &CreateMultipartUpload) -> Result<Repl
             let asked = &request.options.encryption;
             let sealing = asked.sealing(call, &bucket).await.map_err(PutError::Refused)?;
             sealing.apply(&mut new.metadata);
-            let encrypted = encryption::describe(&new.metadata, asked.customer_key());
-            Ok((call.store.create_upload(new).await?, encrypted))
+            let mut headers = encryption::describe(&new.metadata, asked.customer_key());
+            headers.extend(lifecycle::abort(&bucket, &request.key, call.store.wall()));
+            Ok((call.store.create_upload(new).await?, headers))
         }
     });
-    let (made, encrypted) = made
+    let (made, headers) = made
         .await
         .map_err(|error| write_error(error, &WriteCondition::Always))?;
     let answer = InitiateAnswer {
@@ -263,7 +266,7 @@ async fn create(call: &Call<'_>, request: &CreateMultipartUpload) -> Result<Repl
         key: request.key.clone(),
         checksum: request.checksum,
     };
-    Ok(answer.into_reply().with_encryption(encrypted))
+    Ok(answer.into_reply().with_encryption(headers))
 }
 
 /// AbortMultipartUpload.
@@ -314,11 +317,22 @@ async fn complete(call: &Call<'_>, body: Body<'_>, request: &CompleteMultipartUp
         };
         let row = &row;
         async move {
-            let whole = |parts: &[PartFacts]| whole_of(row, request, parts);
-            call.store.complete_upload(&complete, whole).await
+            let mut expiration = None;
+            let whole = |parts: &[PartFacts]| {
+                let subject = Subject {
+                    key,
+                    bytes: parts.iter().map(|(_, _, bytes)| bytes).sum(),
+                    tags: &row.metadata.tags,
+                    made: call.store.wall(),
+                };
+                expiration = lifecycle::expiration(&bucket, subject);
+                whole_of(row, request, parts)
+            };
+            let completed = call.store.complete_upload(&complete, whole).await?;
+            Ok((completed, expiration))
         }
     });
-    let completed = completed.await.map_err(|error| match error {
+    let (completed, expiration) = completed.await.map_err(|error| match error {
         PutError::Failed(Error::Rejected(refused)) => of_part(refused, upload_id, &document.parts, request),
         other => write_error(other, &request.condition),
     })?;
@@ -332,7 +346,8 @@ async fn complete(call: &Call<'_>, body: Body<'_>, request: &CompleteMultipartUp
     Ok(answer
         .into_reply()
         .with_encryption(encrypted)
-        .with_version(shown(completed.version)))
+        .with_version(shown(completed.version))
+        .with_headers(expiration))
 }
 
 /// The upload that parts may be added to.

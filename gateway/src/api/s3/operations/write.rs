@@ -36,6 +36,7 @@ use crate::policy::Action;
 use bytes::Bytes;
 use std::sync::Arc;
 use ullage_model::command::{Actor, UploadRef};
+use ullage_model::namespace::lifecycle::Subject;
 use ullage_model::namespace::rows::{Etag, Metadata};
 
 pub(super) const OPERATIONS: &[Operation] = &[
@@ -213,8 +214,16 @@ pub(super) async fn store_object<S: ByteSource>(
     };
     let stored = call.store.put(&put_request, &mut upload).await;
     let stored = stored.map_err(|error| write_error(error, &request.condition))?;
+    let subject = Subject {
+        key: &request.key,
+        bytes: stored.bytes,
+        tags: &request.tags.0,
+        made: stored.modified,
+    };
+    let mut headers = encryption::describe(&upload.metadata, asked.customer_key());
+    headers.extend(super::lifecycle::expiration(&upload.bucket, subject));
     let answer = StoredAnswer {
-        encryption: encryption::describe(&upload.metadata, asked.customer_key()),
+        headers,
         etag: etag(&stored.etag),
         checksum: stored
             .checksum

@@ -1,0 +1,243 @@
+//! When things expire, and what holds them back: locks, replication, a clock that cannot be believed.
+
+use super::{HOUR_MS, ROOT, START, Store, expire, expire_noncurrent, rule};
+use ullage_model::cluster_time::WallTime;
+use ullage_model::command::{Command, SessionCommand};
+use ullage_model::fat::account::DAY_MS;
+use ullage_model::namespace::lifecycle::{Day, Rule, Task};
+use ullage_model::namespace::lock::{LockChange, Mode, Removal, Retention};
+use ullage_model::namespace::outbox::{ObjectReplication, Replica, ReplicaState, TargetId};
+use ullage_model::namespace::rows::{VersionEntry, Versioning};
+use ullage_model::namespace::{FEATURES_LEVEL, upload, version};
+use ullage_model::step::{At, ReadRows, Step};
+use ullage_model::store::{Column, KeyRange};
+
+#[test]
+fn days_end_at_the_next_midnight_for_what_came_before_the_rules_and_after() {
+    let mut store = Store::new(Versioning::Off);
+    store.put("a/before");
+    let mut uploads = vec![("a/", store.begin_upload("a/")), ("b/", store.begin_upload("b/"))];
+    store.set_rules(&[
+        expire("a/", 2),
+        Rule {
+            abort_days: Some(2),
+            ..rule("a/")
+        },
+    ]);
+    store.after(0);
+    store.put("a/after");
+    store.put("b/other");
+    uploads.push(("a/", store.begin_upload("a/")));
+    let left = |store: &Store| {
+        let is_open = |(key, it): &&(&str, _)| {
+            upload::named(&store.world.rows, store.bucket().bucket, key, *it)
+                .unwrap()
+                .is_some()
+        };
+        (
+            ["a/before", "a/after", "b/other"].map(|key| store.versions(key).len()),
+            uploads.iter().filter(is_open).count(),
+        )
+    };
+    store.after(2 * DAY_MS + 14 * HOUR_MS - 1000);
+    assert_eq!(left(&store), ([1, 1, 1], 3));
+    store.after(1000);
+    assert_eq!(left(&store), ([0, 0, 1], 1));
+    let done = store.status().done;
+    assert_eq!((done.expired, done.uploads_aborted), (2, 2));
+}
+
+#[test]
+fn a_step_that_was_proposed_before_the_rules_changed_removes_nothing() {
+    for rules in [vec![], vec![expire("", 30)]] {
+        let mut store = Store::new(Versioning::Off);
+        store.set_rules(&[expire("", 1)]);
+        store.put("key");
+        store.after(0);
+        store.pass(3 * DAY_MS);
+        assert_eq!(store.status().due, 1);
+        let step = store.agenda.next(&store.world.rows, Day::REAL).unwrap().unwrap();
+        store.set_rules(&rules);
+        store.world.decide(&Command::Lifecycle(step));
+        store.after(0);
+        assert_eq!(store.versions("key").len(), 1);
+    }
+}
+
+#[test]
+fn locked_versions_stay_until_their_locks_end() {
+    let mut store = Store::with_lock();
+    store.set_rules(&[expire("", 1), expire_noncurrent(1, None)]);
+    let keys = ["held", "governance", "compliance"];
+    let [held, ..] = keys.map(|key| store.put(key));
+    store.lock("held", None, LockChange::LegalHold(true));
+    for (key, mode, days) in [
+        ("governance", Mode::Governance, 10),
+        ("compliance", Mode::Compliance, 20),
+    ] {
+        let retention = Retention::new(mode, WallTime(START.0 + days * DAY_MS));
+        store.lock(
+            key,
+            None,
+            LockChange::Retention(Some(retention), Removal::at(START)),
+        );
+    }
+    // Each has a delete marker beside it, which goes with it.
+    for (days, left) in [
+        (3, [2, 2, 2]),
+        (6, [2, 2, 2]),
+        (1, [2, 0, 2]),
+        (9, [2, 0, 2]),
+        (1, [2, 0, 0]),
+    ] {
+        store.after(days * DAY_MS);
+        assert_eq!(keys.map(|key| store.versions(key).len()), left);
+    }
+    store.lock("held", held, LockChange::LegalHold(false));
+    store.after(0);
+    assert_eq!(store.versions("held"), []);
+}
+
+/// Writes the oldest version of a key back as replication does.
+fn set_replica(store: &mut Store, key: &str, state: ReplicaState) {
+    let Some(VersionEntry::Object(mut row)) = store.versions(key).pop() else {
+        panic!("no version")
+    };
+    let replicas = vec![Replica {
+        target: TargetId(1),
+        state,
+        version: None,
+    }];
+    row.metadata.change_extras(|it| {
+        it.replication = Some(ObjectReplication {
+            is_replica: false,
+            replicas,
+        })
+    });
+    let at = At {
+        index: store.world.index,
+        cluster_time: store.world.now(),
+    };
+    let mut step = Step::new(&store.world.rows, at, FEATURES_LEVEL);
+    version::put_back(&mut step, store.bucket().bucket, key, *row).unwrap();
+    let changes = step.into_changes();
+    store.world.rows.apply(changes);
+}
+
+#[test]
+fn a_version_stays_until_it_is_replicated() {
+    let mut store = Store::new(Versioning::Enabled);
+    store.set_rules(&[expire_noncurrent(1, None)]);
+    store.put("key");
+    store.put("key");
+    set_replica(&mut store, "key", ReplicaState::Pending(1));
+    store.pass(9 * DAY_MS);
+    while store.step() {}
+    assert_eq!(store.versions("key").len(), 2);
+    set_replica(&mut store, "key", ReplicaState::Completed);
+    store.after(0);
+    assert_eq!(store.versions("key").len(), 1);
+}
+
+fn set_clock(store: &mut Store, days_ahead: i64) {
+    let right = START.0 + store.world.now().0;
+    let now = WallTime(right.saturating_add_signed(days_ahead * DAY_MS.cast_signed()));
+    store.world.decide(&Command::SettleAccounts { now });
+}
+
+#[test]
+fn a_clock_that_jumps_ahead_is_followed_slowly_unless_a_gateway_agrees() {
+    let mut store = Store::new(Versioning::Off);
+    let rules = [expire("soon", 1), expire("late", 30)];
+    store.set_rules(&rules);
+    store.put("soon");
+    store.put("late");
+    let left = |store: &Store| ["soon", "late"].map(|key| store.versions(key).len());
+    set_clock(&mut store, 3650);
+    store.set_rules_at(&rules, START);
+    // 38 hours are to go: one at once, and ten in each hour.
+    for minute in 1..=230 {
+        store.after(60_000);
+        assert!(minute > 220 || left(&store) == [1, 1], "after {minute} minutes");
+    }
+    assert_eq!(left(&store), [0, 1]);
+    assert_eq!(store.status().clock_behind_ms / DAY_MS, 3648);
+    store.set_rules(&rules);
+    store.after(0);
+    assert_eq!((left(&store), store.status().clock_behind_ms), ([0, 0], 0));
+}
+
+#[test]
+fn a_clock_that_is_set_back_or_was_behind_loses_no_task() {
+    for days in [100, -100] {
+        let mut store = Store::new(Versioning::Off);
+        store.day = Day(1000);
+        store.set_rules(&[expire("", 5)]);
+        set_clock(&mut store, days);
+        store.after(0);
+        set_clock(&mut store, 0);
+        store.put("key");
+        store.after(4000);
+        assert_eq!(store.versions("key").len(), 1);
+        store.after(1000);
+        assert_eq!(store.versions("key"), []);
+    }
+}
+
+#[test]
+fn another_length_of_days_holds_for_what_is_queued_already() {
+    for (first, then, left) in [(Day::REAL, Day(1000), 0), (Day(1000), Day::REAL, 1)] {
+        let mut store = Store::new(Versioning::Off);
+        store.day = first;
+        store.set_rules(&[expire("", 5)]);
+        store.put("key");
+        store.after(0);
+        store.day = then;
+        store.after(6000);
+        assert_eq!(store.versions("key").len(), left);
+    }
+}
+
+#[test]
+fn rules_that_change_amid_a_walk_reach_every_key_and_leave_nothing_behind() {
+    let mut store = Store::new(Versioning::Off);
+    let tasks = |store: &Store| {
+        store
+            .world
+            .rows
+            .rows::<Task>(Column::Uploads, &KeyRange::prefix(b"Ld"), usize::MAX)
+            .unwrap()
+            .len()
+    };
+    let keys: Vec<String> = (0..600)
+        .map(|number| format!("{}/{number}", number % 2))
+        .collect();
+    for key in &keys {
+        store.put(key);
+    }
+    for rules in [
+        vec![expire("0/", 90)],
+        vec![expire("", 80)],
+        vec![],
+        vec![expire("", 70)],
+    ] {
+        store.set_rules(&rules);
+        assert!(store.step() && store.step() && store.status().walks == 1);
+    }
+    while tasks(&store) < 400 {
+        assert!(store.step());
+    }
+    store.set_rules(&[expire("0/", 70), expire("1/", 1)]);
+    store.after(2 * DAY_MS);
+    assert_eq!((store.status().done.expired, tasks(&store)), (300, 300));
+    store.set_rules(&[]);
+    for key in &keys {
+        store.delete(key, None);
+    }
+    store.submit(SessionCommand::DeleteBucket {
+        actor: ROOT,
+        bucket: store.bucket(),
+    });
+    store.after(0);
+    assert_eq!((tasks(&store), store.status().walks), (0, 0));
+}

@@ -1,0 +1,273 @@
+//! Lifecycle rules: a bucket, a clock, and a leader that follows the agenda.
+
+mod costs;
+mod expiry;
+mod random;
+mod transitions;
+
+use crate::scene::raise_to;
+use crate::support::{STANDARD, World, class};
+use std::ops::ControlFlow;
+use ullage_model::cluster_time::WallTime;
+use ullage_model::command::{
+    Actor, Body, BucketRef, Command, Conditions, DeleteObject, FinalizeObject, Reply, SessionCommand,
+    UploadRef,
+};
+use ullage_model::fat::account::{self, DAY_MS};
+use ullage_model::fat::rows::ClassRow;
+use ullage_model::ids::{KekId, SessionId, VersionName};
+use ullage_model::invariants;
+use ullage_model::namespace::lifecycle::{
+    self, Agenda, BucketLifecycle, Day, Expiration, Filter, LifecycleCommand, LifecycleStatus, Noncurrent,
+    Rule, SmallObjects, When,
+};
+use ullage_model::namespace::lock::{BucketLock, ChangeLock, LockChange, LockCommand};
+use ullage_model::namespace::rows::{
+    BucketAccess, Etag, Metadata, ROOT_USER, VersionEntry, Versioning, WrappedKey,
+};
+use ullage_model::namespace::{FEATURES_LEVEL, bucket, keys, version};
+use ullage_model::store::KeyRange;
+
+const ROOT: Actor = Actor {
+    user: ROOT_USER,
+    settings_version: 0,
+};
+const HOUR_MS: u64 = 3_600_000;
+/// 10:00 UTC of some day.
+const START: WallTime = WallTime(20_000 * DAY_MS + 10 * HOUR_MS);
+const ETAG: Etag = Etag::Md5([1; 16]);
+
+/// A store with one bucket. `STANDARD` has two copies, `ONE` and `THREE` as they say.
+struct Store {
+    world: World,
+    session: SessionId,
+    agenda: Agenda,
+    day: Day,
+}
+
+fn rule(prefix: &str) -> Rule {
+    Rule {
+        enabled: true,
+        filter: Filter {
+            prefix: Some(prefix.to_owned()),
+            ..Filter::default()
+        },
+        ..Rule::default()
+    }
+}
+
+fn expire(prefix: &str, days: u32) -> Rule {
+    Rule {
+        expiration: Some(Expiration::At(When::Days(days))),
+        ..rule(prefix)
+    }
+}
+
+fn expire_noncurrent(days: u32, newer: Option<u32>) -> Rule {
+    Rule {
+        noncurrent_expiration: Some(Noncurrent {
+            days: Some(days),
+            newer,
+        }),
+        ..rule("")
+    }
+}
+
+fn wrapped_key() -> WrappedKey {
+    WrappedKey {
+        kek: KekId(1),
+        bytes: vec![1; 40].into(),
+    }
+}
+
+impl Store {
+    fn new(versioning: Versioning) -> Self {
+        let mut world = World::new(2);
+        world.unchecked = true;
+        raise_to(&mut world, FEATURES_LEVEL);
+        world.decide(&Command::SettleAccounts { now: START });
+        for (name, copies) in [("ONE", 1), ("THREE", 3)] {
+            let row = ClassRow {
+                name: name.to_owned(),
+                ..class(copies, 0)
+            };
+            assert_eq!(world.decide(&Command::SetClassBounds(row)), Reply::Done);
+        }
+        let mut store = Self {
+            session: world.session(),
+            world,
+            agenda: Agenda::default(),
+            day: Day::REAL,
+        };
+        store.submit(SessionCommand::CreateBucket {
+            actor: ROOT,
+            name: "bucket".to_owned(),
+            region: String::new(),
+            access: BucketAccess::default(),
+            now: START,
+        });
+        if versioning != Versioning::Off {
+            store.set_versioning(versioning);
+        }
+        store
+    }
+
+    fn with_lock() -> Self {
+        let mut store = Self::new(Versioning::Enabled);
+        let lock = LockCommand::Configure {
+            actor: ROOT,
+            bucket: store.bucket(),
+            lock: BucketLock::default(),
+        };
+        store.submit(SessionCommand::Lock(lock));
+        store
+    }
+
+    #[track_caller]
+    fn submit(&mut self, command: SessionCommand) -> Reply {
+        let reply = self.world.submit(self.session, command);
+        assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
+        reply
+    }
+
+    fn bucket(&self) -> BucketRef {
+        let row = bucket::by_name(&self.world.rows, "bucket").unwrap().unwrap();
+        BucketRef {
+            bucket: row.bucket,
+            settings_version: row.settings_version,
+        }
+    }
+
+    fn now(&self) -> WallTime {
+        account::now(&self.world.rows, self.world.now()).unwrap().unwrap()
+    }
+
+    fn set_versioning(&mut self, versioning: Versioning) {
+        self.submit(SessionCommand::SetVersioning {
+            actor: ROOT,
+            bucket: self.bucket(),
+            versioning,
+        });
+    }
+
+    fn set_rules(&mut self, rules: &[Rule]) {
+        self.set_rules_at(rules, self.now());
+    }
+
+    fn set_rules_at(&mut self, rules: &[Rule], now: WallTime) {
+        let rules = (!rules.is_empty()).then(|| BucketLifecycle {
+            rules: rules.to_vec(),
+            small_objects: SmallObjects::ByClass,
+        });
+        self.submit(SessionCommand::Lifecycle(Box::new(LifecycleCommand::Configure {
+            actor: ROOT,
+            bucket: self.bucket(),
+            rules,
+            now,
+        })));
+    }
+
+    fn put(&mut self, key: &str) -> Option<VersionName> {
+        self.put_with(key, Body::Empty, Metadata::default())
+    }
+
+    fn put_with(&mut self, key: &str, body: Body, metadata: Metadata) -> Option<VersionName> {
+        let finalize = FinalizeObject {
+            actor: ROOT,
+            bucket: self.bucket(),
+            key: key.to_owned(),
+            conditions: Conditions::default(),
+            random: self.world.index,
+            now: self.now(),
+            etag: ETAG,
+            checksum: None,
+            class: STANDARD.to_owned(),
+            metadata,
+            body,
+        };
+        let Reply::Stored { name, .. } = self.submit(SessionCommand::FinalizeObject(finalize)) else {
+            panic!("not stored")
+        };
+        name
+    }
+
+    fn delete(&mut self, key: &str, version: Option<VersionName>) {
+        self.submit(SessionCommand::DeleteObject(DeleteObject {
+            actor: ROOT,
+            bucket: self.bucket(),
+            key: key.to_owned(),
+            version,
+            conditions: Conditions::default(),
+            random: self.world.index,
+            now: self.now(),
+        }));
+    }
+
+    fn lock(&mut self, key: &str, version: Option<VersionName>, change: LockChange) {
+        let change = ChangeLock {
+            actor: ROOT,
+            bucket: self.bucket(),
+            key: key.to_owned(),
+            version,
+            seen: None,
+            change,
+        };
+        self.submit(SessionCommand::Lock(LockCommand::Change(change)));
+    }
+
+    fn begin_upload(&mut self, key: &str) -> UploadRef {
+        let create = SessionCommand::CreateUpload {
+            actor: ROOT,
+            bucket: self.bucket(),
+            key: key.to_owned(),
+            random: 1,
+            class: STANDARD.to_owned(),
+            metadata: Metadata::default(),
+            checksum: None,
+            now: self.now(),
+        };
+        let Reply::Upload(upload) = self.submit(create) else {
+            panic!("no upload")
+        };
+        upload
+    }
+
+    /// Of a key, newest first.
+    fn versions(&self, key: &str) -> Vec<VersionEntry> {
+        let mut found = Vec::new();
+        let range = KeyRange::prefix(&keys::versions(self.bucket().bucket, key));
+        let visit = |_, entry| {
+            found.push(entry);
+            Ok(ControlFlow::Continue(()))
+        };
+        version::scan(&self.world.rows, &range, visit).unwrap();
+        found
+    }
+
+    fn status(&self) -> LifecycleStatus {
+        lifecycle::status(&self.world.rows).unwrap().unwrap()
+    }
+
+    /// Time passes, and the leader does nothing.
+    fn pass(&mut self, ms: u64) {
+        self.world.pass(ms);
+        self.session = self.world.session();
+    }
+
+    /// Takes the step that is due a millisecond later, if one is.
+    fn step(&mut self) -> bool {
+        self.world.pass(1);
+        let Some(step) = self.agenda.next(&self.world.rows, self.day).unwrap() else {
+            return false;
+        };
+        assert_eq!(self.world.decide(&Command::Lifecycle(step)), Reply::Done);
+        true
+    }
+
+    /// Time passes, and the leader does all that is due then.
+    fn after(&mut self, ms: u64) {
+        self.pass(ms);
+        assert!((0..10_000).any(|_| !self.step()), "the work does not end");
+        invariants::check(&self.world.rows).unwrap();
+    }
+}

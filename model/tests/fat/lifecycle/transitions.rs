@@ -1,0 +1,280 @@
+//! Chunks follow their versions into other classes, and nobody who shares them loses a copy.
+
+use super::{ETAG, ROOT, Store, rule, wrapped_key};
+use crate::support::{STANDARD, blob, chunk, class};
+use ullage_model::command::{
+    Body, Command, CompleteSlice, CompleteUpload, Conditions, CopyObject, CopyPart, CopySource, ListedPart,
+    Reply, SessionCommand,
+};
+use ullage_model::fat::account::DAY_MS;
+use ullage_model::fat::query;
+use ullage_model::fat::rows::{ClassRow, CopyState, StoredChunk};
+use ullage_model::limits::{CHUNK_BYTES_MIN as MIB, CHUNKS_PER_SLICE};
+use ullage_model::namespace::lifecycle::{Rule, When};
+use ullage_model::namespace::rows::{Metadata, VersionEntry, VersionRow, Versioning};
+use ullage_model::step::ReadRows;
+use ullage_model::store::{Column, KeyRange};
+
+fn to(class: &str, prefix: &str, days: u32) -> Rule {
+    Rule {
+        transitions: vec![(When::Days(days), class.to_owned())],
+        ..rule(prefix)
+    }
+}
+
+/// A store whose only object, `source`, has so many chunks.
+fn with_source(chunks: u32) -> Store {
+    let mut store = Store::new(Versioning::Off);
+    let vendors = ["v1", "v2"].map(|name| store.world.vendor(name, name, 1 << 32));
+    let lease = store.world.lease(store.session, &vendors, 1 << 30);
+    let blob = blob(store.session, 0);
+    let rows: Vec<_> = (0..chunks)
+        .map(|number| chunk(lease, number, MIB, &vendors))
+        .collect();
+    for slice in rows.chunks(CHUNKS_PER_SLICE) {
+        store.submit(store.world.slice(blob, slice[0].chunk.counter, slice.to_vec()));
+    }
+    let body = Body::Chunks {
+        blob,
+        plaintext_bytes: u64::from(chunks) * MIB,
+        chunk_bytes: MIB,
+        first: chunks,
+        chunks: Vec::new(),
+        key: wrapped_key(),
+        class: store.world.placed(),
+    };
+    store.put_with("source", body, Metadata::default());
+    store
+}
+
+impl Store {
+    fn current(&self, key: &str) -> VersionRow {
+        let VersionEntry::Object(row) = self.versions(key).remove(0) else {
+            panic!("{key} is deleted")
+        };
+        *row
+    }
+
+    /// How many chunks are of this class and have so many good copies.
+    fn chunks(&self, class: &str, copies: usize) -> usize {
+        let all = self
+            .world
+            .rows
+            .rows::<StoredChunk>(Column::Chunks, &KeyRange::all(), usize::MAX)
+            .unwrap();
+        let good = |chunk: &StoredChunk| {
+            chunk
+                .row
+                .copies
+                .iter()
+                .filter(|it| it.state == CopyState::Good)
+                .count()
+        };
+        all.iter()
+            .filter(|(_, it)| it.class == class && good(it) == copies)
+            .count()
+    }
+
+    fn copy(&mut self, from: &str, key: &str) {
+        self.submit(SessionCommand::CopyObject(CopyObject {
+            actor: ROOT,
+            source: self.bucket(),
+            source_key: from.to_owned(),
+            version: CopySource::Current(self.current(from).version),
+            target: self.bucket(),
+            key: key.to_owned(),
+            conditions: Conditions::default(),
+            random: 1,
+            now: self.now(),
+            metadata: Metadata::default(),
+            checksum: None,
+        }));
+    }
+
+    /// Copies `source` in parts that begin amid its chunks.
+    fn copy_in_parts(&mut self, key: &str) {
+        const PART: u64 = 7 * MIB + 1000;
+        let (source, bucket, upload) = (self.current("source"), self.bucket(), self.begin_upload(key));
+        let mut parts = Vec::new();
+        for (number, first) in (1..).zip((0..source.bytes.div_ceil(PART)).map(|at| at * PART)) {
+            self.submit(SessionCommand::CopyPart(CopyPart {
+                actor: ROOT,
+                source: bucket,
+                source_key: "source".to_owned(),
+                version: CopySource::Current(source.version),
+                first,
+                bytes: PART.min(source.bytes - first),
+                target: bucket,
+                key: key.to_owned(),
+                upload,
+                number,
+                now: self.now(),
+                etag: ETAG,
+                checksum: None,
+            }));
+            parts.push(ListedPart {
+                number,
+                etag: ETAG,
+                checksum: None,
+            });
+        }
+        let slice = CompleteSlice {
+            actor: ROOT,
+            bucket,
+            key: key.to_owned(),
+            upload,
+            manifest: None,
+            parts,
+            last: true,
+        };
+        let Reply::Manifest { manifest, .. } = self.submit(SessionCommand::CompleteSlice(slice)) else {
+            panic!("no manifest")
+        };
+        self.submit(SessionCommand::CompleteUpload(CompleteUpload {
+            actor: ROOT,
+            bucket,
+            key: key.to_owned(),
+            upload,
+            manifest,
+            conditions: Conditions::default(),
+            random: 1,
+            now: self.now(),
+            etag: ETAG,
+            checksum: None,
+            expected_bytes: None,
+        }));
+        self.world.drain();
+    }
+}
+
+#[test]
+fn a_large_object_follows_in_steps_even_if_it_gets_another_key_and_the_rules_go() {
+    let mut store = with_source(300);
+    let before = store.current("source");
+    store.set_rules(&[to("ONE", "source", 1)]);
+    store.after(0);
+    store.pass(2 * DAY_MS);
+    assert!(store.step());
+    assert!((1..300).contains(&store.chunks("ONE", 1)));
+    let after = store.current("source");
+    assert_eq!(
+        (after.class.as_str(), after.version, after.modified),
+        ("ONE", before.version, before.modified)
+    );
+    store.set_rules(&[]);
+    store.copy("source", "copy");
+    store.delete("source", None);
+    store.after(0);
+    assert_eq!(
+        (store.chunks("ONE", 1), store.status().transitions_pending),
+        (300, 0)
+    );
+}
+
+#[test]
+fn shared_chunks_keep_their_copies_until_the_other_object_goes_or_follows() {
+    for (deleted, class, copies) in [
+        (None, "ONE", 1),
+        (Some("source"), "ONE", 1),
+        (Some("copy"), STANDARD, 2),
+    ] {
+        let mut store = with_source(3);
+        store.copy("source", "copy");
+        store.set_rules(&[to("ONE", "copy", 1)]);
+        store.after(2 * DAY_MS);
+        assert_eq!(
+            [store.current("source").class, store.current("copy").class],
+            [STANDARD, "ONE"]
+        );
+        assert_eq!(
+            (store.chunks(STANDARD, 2), store.status().transitions_pending),
+            (3, 1)
+        );
+        match deleted {
+            Some(key) => store.delete(key, None),
+            None => store.set_rules(&[to("ONE", "", 1)]),
+        }
+        store.after(0);
+        store.after(DAY_MS);
+        assert_eq!(
+            (store.chunks(class, copies), store.status().transitions_pending),
+            (3, 0),
+            "{deleted:?}"
+        );
+    }
+}
+
+#[test]
+fn a_copy_that_is_gone_does_not_agree_in_place_of_one_that_is_there() {
+    let mut store = with_source(3);
+    store.copy("source", "first");
+    store.copy("source", "second");
+    store.set_rules(&[to("ONE", "first", 1)]);
+    store.after(2 * DAY_MS);
+    store.delete("first", None);
+    store.set_rules(&[to("ONE", "second", 1)]);
+    store.after(0);
+    assert_eq!(
+        (store.chunks(STANDARD, 2), store.status().transitions_pending),
+        (3, 2)
+    );
+}
+
+#[test]
+fn shared_chunks_go_to_a_class_with_more_copies_at_once() {
+    let mut store = with_source(3);
+    store.copy("source", "copy");
+    store.set_rules(&[to("THREE", "copy", 1)]);
+    store.after(2 * DAY_MS);
+    assert_eq!(
+        (
+            store.chunks("THREE", 2),
+            query::chunk_counts(&store.world.rows).unwrap().degraded
+        ),
+        (3, 3)
+    );
+}
+
+#[test]
+fn chunks_of_parts_wait_for_all_who_share_their_blobs_or_their_manifest() {
+    for others in [["source", "twin"], ["twin", "source"]] {
+        let mut store = with_source(200);
+        store.copy_in_parts("parts");
+        store.copy("parts", "twin");
+        store.set_rules(&[to("ONE", "parts", 1)]);
+        for other in others {
+            store.after(2 * DAY_MS);
+            assert_eq!(store.chunks(STANDARD, 2), 200);
+            store.delete(other, None);
+        }
+        store.after(DAY_MS);
+        assert_eq!(
+            (store.chunks("ONE", 1), store.status().transitions_pending),
+            (200, 0)
+        );
+    }
+}
+
+#[test]
+fn an_object_skips_what_is_overdue_and_never_goes_back() {
+    let mut store = with_source(1);
+    for name in ["STANDARD_IA", "GLACIER"] {
+        store.world.decide(&Command::SetClassBounds(ClassRow {
+            name: name.to_owned(),
+            ..class(2, 0)
+        }));
+    }
+    store.set_rules(&[
+        to("STANDARD_IA", "", 30),
+        to("GLACIER", "", 20),
+        to("THREE", "", 2),
+        to("ONE", "", 1),
+    ]);
+    for (days, class, transitioned) in [(5, "THREE", 1), (20, "GLACIER", 2), (20, "GLACIER", 2)] {
+        store.after(days * DAY_MS);
+        assert_eq!(
+            (store.chunks(class, 2), store.status().done.transitioned),
+            (1, transitioned)
+        );
+    }
+}
