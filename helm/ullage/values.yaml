@@ -139,6 +139,8 @@ gateway:
   region: us-east-1
   # -- Domain whose sub-domains are buckets; wants a wildcard name and certificate
   domain: ""
+  # -- Domain whose sub-domains are the websites of buckets; wants a wildcard name and certificate of its own
+  websiteDomain: ""
   # -- Addresses and networks of proxies in front, whose word on who asks is believed: `[10.0.0.0/8]`
   trustedProxies: []
   # -- How long requests in progress may go on when a Pod ends, in seconds

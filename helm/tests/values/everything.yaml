@@ -17,6 +17,7 @@ metad:
   config: {raft_heartbeat_ms: 200, raft_keep_log_bytes: 2147483648}
 gateway:
   domain: s3.example.com
+  websiteDomain: sites.example.net
   trustedProxies: [10.0.0.0/8, "fd00::/8"]
   config: {signature_v2: false, upload_memory: 1GiB}
   extraEnv: [{name: ULLAGE_LOG, value: info}]

@@ -42,6 +42,9 @@ spec:
             {{- with $settings.domain }}
             - {name: ULLAGE_DOMAIN, value: {{ . | quote }}}
             {{- end }}
+            {{- with $settings.websiteDomain }}
+            - {name: ULLAGE_WEBSITE_DOMAIN, value: {{ . | quote }}}
+            {{- end }}
             {{- with $settings.trustedProxies }}
             - {name: ULLAGE_TRUSTED_PROXIES, value: {{ join "," . | quote }}}
             {{- end }}
