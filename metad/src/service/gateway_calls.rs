@@ -376,6 +376,7 @@ impl Metad {
 /// disk is nearly full.
 fn adds_data(command: &SessionCommand) -> bool {
     match command {
+        SessionCommand::Outbox(command) => command.adds_data(adds_data),
         SessionCommand::Lifecycle(it) => matches!(**it, LifecycleCommand::Configure { rules: Some(_), .. }),
         SessionCommand::Allocate { .. }
         | SessionCommand::AllocateReserved { .. }
@@ -418,7 +419,6 @@ fn adds_data(command: &SessionCommand) -> bool {
         | SessionCommand::Identity(_)
         | SessionCommand::Grants(_)
         | SessionCommand::Encryption(_)
-        | SessionCommand::Outbox(_)
         | SessionCommand::Reports(_)
         | SessionCommand::DeleteAccessKey { .. }
         | SessionCommand::SetBucketDocument { document: None, .. } => false,

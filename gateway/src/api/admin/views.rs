@@ -1,5 +1,6 @@
 //! The admin API's JSON of the cluster, its vendors and their room, one struct per document.
 
+use super::handlers::targets::OutboxStatus;
 use super::upkeep::Upkeep;
 use crate::cluster::paths::PathView;
 use serde::Serialize;
@@ -59,6 +60,9 @@ pub(super) struct Status {
     /// Absent if no bucket ever had lifecycle rules.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) lifecycle: Option<LifecycleStatus>,
+    /// Absent without targets of notifications or replication.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) outbox: Option<OutboxStatus>,
     room: Room,
 }
 
@@ -79,6 +83,7 @@ impl Status {
             erase_backlog: reply.erase_backlog,
             release_queue: reply.release_backlog,
             lifecycle: None,
+            outbox: None,
             room,
         }
     }

@@ -181,6 +181,15 @@ impl Remote {
         let sent = sent.timeout(patience + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN));
         let mut response = sent.body(request.payload.body).send().await?;
         let body = outbound::body(&mut response).await?;
+        // Stores differ in how they sign encoded slashes. Trying for ever would let such keys fill the worker's window.
+        if slash == Slash::Encode
+            && response.status() == StatusCode::FORBIDDEN
+            && request.method != Method::HEAD
+        {
+            return Err(Failure::Permanent(
+                "the store answered 403 for a key with `.` or `..` between slashes".to_owned(),
+            ));
+        }
         Ok(Answer {
             status: response.status(),
             headers: std::mem::take(response.headers_mut()),

@@ -13,6 +13,7 @@ use reqwest::{Client, Url};
 use serde_json::Value;
 use std::sync::Arc;
 use ullage_model::namespace::outbox::{Endpoint, Entry, Outcome, Target, TargetId, Work};
+use ullage_model::rejection::Rejection;
 use zeroize::Zeroizing;
 
 /// Why an entry was not delivered, in words for operators and without secrets.
@@ -43,7 +44,11 @@ impl Failure {
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        Self::of(error)
+        match error {
+            // Its KMS key is disabled, perhaps for good.
+            Error::Rejected(Rejection::Encryption(problem)) => Self::Permanent(problem.to_string()),
+            error => Self::of(error),
+        }
     }
 }
 

@@ -5,7 +5,6 @@ use crate::cluster_time::WallTime;
 use crate::codec::{encode, versioned};
 use crate::command::{Actor, BucketRef};
 use crate::ids::BucketId;
-use crate::namespace::identity::AccountId;
 use crate::namespace::rows::{BucketRow, Versioning};
 use crate::namespace::{self, authority, bucket};
 use crate::step::{ReadRows, Step, Stop, decode_row};
@@ -134,8 +133,7 @@ pub(super) fn set<R: Read>(
     }
     for id in targets {
         let (target, waiting) = target::open(step, id)?.ok_or(OutboxProblem::NoSuchTarget)?;
-        if target.account != AccountId::of(row.creator) || target.endpoint.is_store() != (kind == Replication)
-        {
+        if target.account != row.account() || target.endpoint.is_store() != (kind == Replication) {
             return Err(OutboxProblem::NoSuchTarget.into());
         }
         if let Some(now) = test.filter(|_| kind == Notification && waiting.waiting < target.queue_limit) {

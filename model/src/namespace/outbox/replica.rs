@@ -6,6 +6,7 @@ use super::{
     queue, target,
 };
 use crate::ids::VersionName;
+use crate::namespace::encryption::ObjectEncryption;
 use crate::namespace::rows::{BucketRow, Metadata, VersionEntry};
 use crate::namespace::version;
 use crate::step::{Step, Stop};
@@ -138,7 +139,8 @@ pub(super) fn transfers(
             VersionEntry::Object(row) => {
                 let kms_key = match &row.metadata.extras().encryption {
                     None => None,
-                    Some(_) if rule.kms_key.is_some() => rule.kms_key.clone(),
+                    Some(ObjectEncryption::Kms(_)) if rule.kms_key.is_some() => rule.kms_key.clone(),
+                    // Nobody here has a customer's key.
                     Some(_) => continue,
                 };
                 Transfer::Object {

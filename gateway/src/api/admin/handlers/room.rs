@@ -27,6 +27,7 @@ pub(super) async fn status(call: &Call, s3: Option<String>) -> Result<Status> {
     });
     let mut shown = Status::new(&status, room, upkeep.ok(), s3);
     shown.lifecycle = call.store.lifecycle_status().await?;
+    shown.outbox = super::targets::status(call).await?;
     Ok(shown)
 }
 

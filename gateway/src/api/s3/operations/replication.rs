@@ -63,9 +63,12 @@ pub(crate) const REPLICA: &str = "REPLICA";
 const NAME_BYTES_MAX: usize = 256;
 
 pub(super) fn describe(extras: &Extras, headers: &mut Headers) {
-    let Some(replication) = &extras.replication else {
-        return;
-    };
+    headers.extend(status(extras).map(|status| (STATUS, status.to_owned())));
+}
+
+/// How a version's replication stands, in S3's word.
+pub(crate) fn status(extras: &Extras) -> Option<&'static str> {
+    let replication = extras.replication.as_ref()?;
     let states = || replication.replicas.iter().map(|it| it.state);
     let status = if replication.is_replica {
         REPLICA
@@ -76,7 +79,7 @@ pub(super) fn describe(extras: &Extras, headers: &mut Headers) {
     } else {
         "PENDING"
     };
-    headers.push((STATUS, status.to_owned()));
+    Some(status)
 }
 
 /// Takes a request with [`STATUS`] for a replication's. That needs a permission of its own, since its change is not replicated on.
