@@ -1,5 +1,6 @@
 //! What both APIs have in common: who answers the requests of a listener, and what of the gateway they use.
 
+use crate::api::iam::Issuers;
 use crate::api::reports::Reports;
 use crate::api::s3::io::answer_body::AnswerBody;
 use crate::api::s3::{Endpoint, SigningKeys};
@@ -144,6 +145,8 @@ pub(crate) struct ApiContext {
     pub(crate) signing_keys: SigningKeys,
     /// Whether S3 takes Signature Version 2.
     pub(crate) signature_v2: bool,
+    /// Whose ID tokens STS takes.
+    pub(crate) issuers: Issuers,
     pub(crate) answer_patience: Duration,
     /// Memory for listings.
     pub(crate) listings: Budget,

@@ -97,7 +97,9 @@ impl ServerMetrics {
                 .buckets([&SECONDS[..], &LONG_SECONDS].concat()),
             )?,
             operations: operations()
-                .map(|operation| (operation.name, OnceLock::new()))
+                .map(|operation| operation.name)
+                .chain([super::iam::OPERATION])
+                .map(|name| (name, OnceLock::new()))
                 .collect(),
             unknown: OnceLock::new(),
             received: received.with_label_values(&["s3"]),
@@ -210,7 +212,7 @@ mod tests {
     #[test]
     fn each_operation_has_one_place_among_the_cached_handles() {
         let metrics = ServerMetrics::new(&Registry::new(), 1).unwrap();
-        assert_eq!(metrics.operations.len(), operations().count());
+        assert_eq!(metrics.operations.len(), operations().count() + 1);
         metrics.answered(Some("GetObject"), StatusCode::OK, Duration::from_millis(1));
         metrics.answered(Some("GetObject"), StatusCode::IM_A_TEAPOT, Duration::ZERO);
         metrics.answered(None, StatusCode::BAD_REQUEST, Duration::ZERO);

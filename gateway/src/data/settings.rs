@@ -2,6 +2,15 @@
 //! again by every command, which names the versions of the settings; reads name none, so entries are looked up
 //! again after a while.
 
+mod builtin;
+mod identities;
+mod token;
+mod user;
+
+pub use builtin::BuiltinPolicy;
+pub use token::{Parent, SessionKind, Terms, Token};
+pub use user::{User, unique_id};
+
 use crate::cluster::session::GatewayContext;
 use crate::cluster::session_keeper::SessionKeeper;
 use crate::error::Error;
@@ -9,67 +18,17 @@ use crate::limits::{CACHED_DOCUMENT_BYTES, CACHED_SETTINGS, SETTINGS_KEPT};
 use crate::policy::{Policy, PolicyKind};
 use std::any::Any;
 use std::collections::HashMap;
-use std::fmt;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 use tracing::error;
-use ullage_model::command::{Actor, BucketRef};
+use ullage_model::command::BucketRef;
 use ullage_model::ids::{BucketId, UserId};
 use ullage_model::namespace::features::BucketFeatures;
-use ullage_model::namespace::rows::{BucketDocumentKind, BucketRow, UserPolicy, UserRow};
+use ullage_model::namespace::identity::AccountRow;
+use ullage_model::namespace::rows::{BucketDocumentKind, BucketRow};
 use ullage_model::rejection::Rejection;
 use ullage_model::wire::metad::{Answer, BucketSettings, Query};
-use zeroize::Zeroizing;
-
-/// A user as known by one of its access keys.
-pub struct User {
-    /// Its row.
-    pub row: UserRow,
-    /// The secret that belongs to the access key.
-    pub secret: Zeroizing<String>,
-    document: Option<Readable>,
-}
-
-impl fmt::Debug for User {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "User({})", self.row.user)
-    }
-}
-
-impl User {
-    fn new(row: UserRow, secret: Zeroizing<String>) -> Self {
-        let document = match &row.policy {
-            UserPolicy::Document(text) => Some(Readable::new(text, PolicyKind::User, &row.name)),
-            UserPolicy::ReadWrite | UserPolicy::ReadOnly | UserPolicy::None => None,
-        };
-        Self {
-            row,
-            secret,
-            document,
-        }
-    }
-
-    /// Its policy, if it has any.
-    #[must_use]
-    pub fn policy(&self) -> Option<&Policy> {
-        match &self.row.policy {
-            UserPolicy::ReadWrite => Some(Policy::read_write()),
-            UserPolicy::ReadOnly => Some(Policy::read_only()),
-            UserPolicy::None => None,
-            UserPolicy::Document(_) => self.document.as_ref().map(Readable::policy),
-        }
-    }
-
-    /// What commands name.
-    #[must_use]
-    pub fn actor(&self) -> Actor {
-        Actor {
-            user: self.row.user,
-            settings_version: self.row.settings_version,
-        }
-    }
-}
 
 /// What commands name of a bucket.
 #[must_use]
@@ -318,6 +277,9 @@ pub struct SettingsCache {
     keeper: Arc<SessionKeeper>,
     buckets: Cache<Bucket>,
     users: Cache<User>,
+    /// Apart from `users`, where an access key is found without a session token.
+    token_holders: Cache<User>,
+    accounts: Cache<AccountRow>,
 }
 
 impl SettingsCache {
@@ -329,6 +291,8 @@ impl SettingsCache {
             keeper,
             buckets: Cache::default(),
             users: Cache::default(),
+            token_holders: Cache::default(),
+            accounts: Cache::default(),
         }
     }
 
@@ -367,52 +331,15 @@ impl SettingsCache {
         }
     }
 
-    /// The user of this access key, with the key's secret.
-    ///
-    /// # Errors
-    /// `Rejected(NoSuchAccessKey)`; when the secret was sealed under another key; or when the metadata service
-    /// does not answer.
-    pub async fn user(&self, access_key: &str) -> Result<Arc<User>, Error> {
-        if let Some(user) = self.users.get(access_key, self.context.clock.monotonic()) {
-            return Ok(user);
-        }
-        let asked = self.users.asked(self.context.clock.monotonic());
-        let query = Query::AccessKey(access_key.to_owned());
-        let Answer::AccessKey(found) = self.keeper.session().query(query).await?.answer else {
-            return Err(Error::UnexpectedAnswer("an access key"));
-        };
-        let Some((key_row, row)) = found else {
-            self.users.remove(access_key);
-            return Err(Rejection::NoSuchAccessKey.into());
-        };
-        let secret = self.context.kek.open_secret(access_key, &key_row.sealed_secret)?;
-        let document_bytes = match &row.policy {
-            UserPolicy::Document(text) => text.len(),
-            UserPolicy::ReadWrite | UserPolicy::ReadOnly | UserPolicy::None => 0,
-        };
-        let user = User::new(row, secret);
-        Ok(self.users.put(access_key, asked, user, document_bytes))
-    }
-
     /// Settings of one of these changed: they are looked up afresh next time.
     pub fn forget(&self, user: UserId, bucket: BucketId) {
         self.buckets.forget(|it| it.row.bucket == bucket);
-        self.users.forget(|it| it.row.user == user);
-    }
-
-    /// The user changed.
-    pub fn forget_user(&self, user: UserId) {
-        self.users.forget(|it| it.row.user == user);
+        self.forget_user(user);
     }
 
     /// The bucket of this name changed or went.
     pub fn forget_bucket(&self, name: &str) {
         self.buckets.forget_name(name);
-    }
-
-    /// The access key changed or went.
-    pub fn forget_access_key(&self, access_key: &str) {
-        self.users.forget_name(access_key);
     }
 
     async fn look_up_bucket(&self, name: &str) -> Result<Arc<Bucket>, Error> {

@@ -9,6 +9,7 @@ pub(crate) mod listener;
 
 use crate::api::admin::AdminApi;
 use crate::api::context::{ApiContext, Readiness, RootKeys, S3Place, StoreSlot};
+use crate::api::iam::Issuers;
 use crate::api::limits::{LISTING_MEMORY, SELECT_MEMORY, SELECT_PAGE_MEMORY};
 use crate::api::metrics::ServerMetrics;
 use crate::api::outbox;
@@ -115,6 +116,7 @@ pub fn run(
             root: settings.root,
             signing_keys: SigningKeys::new(),
             signature_v2: settings.signature_v2,
+            issuers: Issuers::new(&[]),
             answer_patience: settings.answer_patience,
             listings: Budget::new(LISTING_MEMORY, "memory for listings is used up"),
             selects: Budget::new(SELECT_MEMORY, "too many selects are running"),

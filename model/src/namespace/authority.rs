@@ -3,8 +3,8 @@
 
 use crate::command::{Actor, BucketRef};
 use crate::fat;
-use crate::namespace::keys;
 use crate::namespace::rows::{ANONYMOUS_USER, BucketRow, ROOT_USER, UserRow};
+use crate::namespace::{identity, keys};
 use crate::rejection::Rejection;
 use crate::step::{ReadRows, Stop};
 use crate::store::{Column, Read};
@@ -24,7 +24,7 @@ pub fn check_bucket(rows: &impl Read, named: BucketRef) -> Result<BucketRow, Sto
     }
 }
 
-/// The actor must be there as the gateway knew it. The root user and anonymous callers have no row and no settings.
+/// The actor, a user or a role, must be there as the gateway knew it. The root user and anonymous callers have no row and no settings.
 ///
 /// # Errors
 /// `StaleSettings`.
@@ -32,7 +32,10 @@ pub fn check_actor(rows: &impl Read, actor: Actor) -> Result<(), Stop> {
     if matches!(actor.user, ROOT_USER | ANONYMOUS_USER) {
         return Ok(());
     }
-    let row: Option<UserRow> = rows.row(Column::Users, &keys::user(actor.user))?;
+    let row: Option<UserRow> = match rows.row(Column::Users, &keys::user(actor.user))? {
+        None => rows.row(Column::Users, &identity::keys::role(actor.user))?,
+        user => user,
+    };
     match row {
         Some(row) if row.settings_version == actor.settings_version => Ok(()),
         _ => Err(Rejection::StaleSettings.into()),

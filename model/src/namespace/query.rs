@@ -32,7 +32,7 @@ pub fn answer(rows: &impl Read, query: &Query) -> Result<Answer, StoreError> {
             let states = fat::reservation::states(rows, *owner, *only)?;
             Answer::Reservations(states, fat::query::cluster_time(rows)?)
         }
-        Query::AccessKey(access_key) => Answer::AccessKey(access_key_row(rows, access_key)?),
+        Query::AccessKey(access_key) => Answer::AccessKey(user::by_access_key(rows, access_key)?),
         Query::Bucket(name) => bucket_settings(rows, name)?,
         Query::BucketDocument { bucket, kind } => {
             Answer::BucketDocument(document::get(rows, *bucket, *kind)?)
@@ -152,14 +152,6 @@ fn bucket_settings(rows: &impl Read, name: &str) -> Result<Answer, StoreError> {
     } else {
         Answer::BucketWithFeatures(settings, Box::new(features))
     })
-}
-
-fn access_key_row(rows: &impl Read, access_key: &str) -> Result<Option<(AccessKeyRow, UserRow)>, StoreError> {
-    let Some(row) = rows.row::<AccessKeyRow>(Column::Users, &keys::access_key(access_key))? else {
-        return Ok(None);
-    };
-    let user = user::by_id(rows, row.user)?;
-    Ok(Some((row, user)))
 }
 
 /// The current version of a key or the one named, with the first page of where its bytes are.

@@ -4,6 +4,7 @@ use crate::command::Reply;
 use crate::fat::cluster;
 use crate::ids::UserId;
 use crate::limits::USER_POLICY_BYTES_MAX;
+use crate::namespace::identity::{self, AccountId};
 use crate::namespace::rows::{AccessKeyRow, UserPolicy, UserRow, WrappedKey};
 use crate::namespace::{bounds, keys};
 use crate::rejection::Rejection;
@@ -32,7 +33,7 @@ pub fn create<R: Read>(
     if step.get(Column::Users, &keys::access_key(access_key))?.is_some() {
         return Err(Rejection::UserExists(access_key.to_owned()).into());
     }
-    let user = UserId(cluster::mint(step, |counters| &mut counters.user)?);
+    let user = mint(step)?;
     let row = UserRow {
         user,
         name: name.to_owned(),
@@ -50,6 +51,18 @@ pub fn create<R: Read>(
     Ok(Reply::User(user))
 }
 
+/// A new id in the first account.
+///
+/// # Errors
+/// `Invalid` when the counter has reached the bits that say the account.
+pub(super) fn mint<R: Read>(step: &mut Step<'_, R>) -> Result<UserId, Stop> {
+    let user = UserId(cluster::mint(step, |counters| &mut counters.user)?);
+    if step.level >= super::FEATURES_LEVEL && AccountId::of(user) != AccountId::FIRST {
+        return Err(Rejection::Invalid("the ids of users are used up".to_owned()).into());
+    }
+    Ok(user)
+}
+
 /// Changes what a user may do. What it may do already changes nothing.
 ///
 /// # Errors
@@ -58,6 +71,9 @@ pub fn set_policy<R: Read>(step: &mut Step<'_, R>, user: UserId, policy: &UserPo
     check_policy(policy)?;
     let key = keys::user(user);
     let mut row: UserRow = step.row(Column::Users, &key)?.ok_or(Rejection::NoSuchUser)?;
+    if user == AccountId::of(user).root() {
+        return Err(Rejection::Invalid("an account's root user has no policy".to_owned()).into());
+    }
     if row.policy != *policy {
         row.policy = policy.clone();
         row.settings_version = cluster::next_settings_version(step, row.settings_version)?;
@@ -88,7 +104,27 @@ pub fn delete_access_key<R: Read>(step: &mut Step<'_, R>, access_key: &str) -> R
     user.settings_version = cluster::next_settings_version(step, user.settings_version)?;
     step.delete(Column::Users, key);
     step.put(Column::Users, keys::user(row.user), &user);
+    identity::forget_key(step, row.user, access_key)?;
     Ok(Reply::Done)
+}
+
+/// An access key with its user. Where that row does not say all that the user is allowed and denied, the sealed secret
+/// is empty: a gateway that cannot ask `IdentityQuery::Signer` for the rest lets nobody in with this key.
+///
+/// # Errors
+/// When the store fails.
+pub(super) fn by_access_key(
+    rows: &impl Read,
+    access_key: &str,
+) -> Result<Option<(AccessKeyRow, UserRow)>, StoreError> {
+    let Some(mut row) = rows.row::<AccessKeyRow>(Column::Users, &keys::access_key(access_key))? else {
+        return Ok(None);
+    };
+    if identity::is_managed(rows, row.user)? {
+        row.sealed_secret.bytes.clear();
+    }
+    let user = by_id(rows, row.user)?;
+    Ok(Some((row, user)))
 }
 
 /// A user that an access key names.

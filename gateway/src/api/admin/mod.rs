@@ -178,6 +178,10 @@ impl AdminApi {
         };
         let now = UnixMs(self.shared.clock.wall().0);
         let credential = Credential::parse(&head, realm, now)?;
+        if credential.session_token().is_some() {
+            let why = "the admin API takes no temporary credentials: sign with a key pair of a user";
+            return Err(AdminError::new(StatusCode::BAD_REQUEST, "InvalidToken", why));
+        }
         let store = self.shared.store().ok_or_else(AdminError::starting)?;
         let identity = crate::api::s3::call::identify(&self.shared, store, credential.access_key()).await?;
         let authenticated = credential.verify(identity.secret(), &self.shared.signing_keys)?;

@@ -2,6 +2,7 @@
 //! operation does in [`crate::api::s3::operations`].
 
 use crate::api::context::{Api, ApiContext};
+use crate::api::iam;
 use crate::api::metrics::{ServerMetrics, Unfinished};
 use crate::api::s3::call::authorize::{Caller, RequestFacts};
 use crate::api::s3::call::level::KnownLevel;
@@ -85,7 +86,7 @@ impl S3Api {
         let Some(credential) = Credential::find(head, self.realm(), now)? else {
             return Ok((Authenticated::anonymous(head)?, Caller::anonymous()));
         };
-        let identity = crate::api::s3::call::identify(&self.shared, store, credential.access_key()).await?;
+        let identity = crate::api::s3::call::identify_signer(&self.shared, store, &credential).await?;
         let authenticated = credential.verify(identity.secret(), &self.shared.signing_keys)?;
         Ok((authenticated, identity.caller()))
     }
@@ -106,6 +107,19 @@ impl S3Api {
             .because(Refusal::NotReady));
         };
         let head = Head::parse(parts, &self.shared.endpoint)?;
+        if iam::is_asked(&head) {
+            progress.asks(iam::OPERATION);
+            let asked = iam::Asked {
+                shared: &self.shared,
+                store,
+                metrics: &self.metrics,
+                head: &head,
+                peer,
+                request_id,
+                memory: &self.anonymous,
+            };
+            return Ok(Answer::Whole(asked.answer(body).await));
+        }
         // Whoever is not known learns nothing, not even which operations there are.
         let route = s3::route(&head);
         let asked = route.as_ref().ok().copied();

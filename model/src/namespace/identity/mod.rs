@@ -1,43 +1,165 @@
-//! Accounts and their users, groups, roles and policies.
+//! Accounts and their *entities*: users, roles, groups, managed policies and OpenID Connect providers.
+//!
+//! Users and roles act, so each has a `UserRow` with the version of its settings. A command that changes what they may
+//! do, also by way of a group or a managed policy, raises the versions of all whom it concerns: writes that were allowed
+//! before are refused from then on. What a policy says, and who may change it, is the gateway's judgement.
 
 mod account_id;
+mod accounts;
+mod change;
+mod entities;
+pub(super) mod keys;
+mod query;
+mod quota;
+mod rows;
 
 pub use account_id::AccountId;
+pub use accounts::{AccountName, account};
+pub use change::{Change, OPERATOR_POLICY};
+pub use entities::find;
+pub(super) use entities::{forget_key, is_managed};
+pub(crate) use query::answer;
+pub use query::{
+    Entity, IdentityAnswer, IdentityQuery, Link, Listing, PAGE_ENTITIES_MAX, PolicyText, Rights,
+};
+pub use quota::{DOCUMENT_BYTES_MAX, POLICIES_PER_ENTITY, TAGS_PER_ENTITY};
+pub use rows::{
+    AccountRow, Detail, EntityRow, KeyState, Kind, PolicyDetail, PolicyName, PolicyVersion, ProviderDetail,
+    ROOT_NAME, RoleDetail, UserDetail,
+};
 
-use crate::command::Reply;
-use crate::ids::SessionId;
+use crate::cluster_time::WallTime;
+use crate::command::{Actor, Reply};
+use crate::ids::{SessionId, UserId};
+use crate::namespace::authority;
+use crate::namespace::rows::{UserPolicy, WrappedKey};
+use crate::rejection::Rejection;
 use crate::step::{Step, Stop};
-use crate::store::{Read, StoreError};
+use crate::store::Read;
 use serde::{Deserialize, Serialize};
 
-/// Changes.
+/// An access key to be made.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum IdentityCommand {}
+pub struct NewKey {
+    /// The key, unique in the cluster.
+    pub access_key: String,
+    /// Its secret, sealed under the KEK.
+    pub sealed_secret: WrappedKey,
+    /// By the gateway's clock.
+    pub now: WallTime,
+}
+
+/// Changes. Those without an actor are an operator's.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum IdentityCommand {
+    /// Makes an account with its root user, whose id is answered.
+    CreateAccount {
+        /// Its name.
+        name: String,
+        /// Its address.
+        email: Option<String>,
+        /// Of its root user.
+        key: NewKey,
+    },
+    /// Deletes an account that has no buckets, with all its entities. Repeat it while it answers `More`.
+    DeleteAccount(AccountId),
+    /// Gives an account's root user this key in place of all that it has.
+    ReplaceRootKey(AccountId, NewKey),
+    /// Makes a user with a policy and a key.
+    CreateUser {
+        /// Where.
+        account: AccountId,
+        /// Its name there.
+        name: String,
+        /// What it may do in S3.
+        policy: UserPolicy,
+        /// Its first key.
+        key: NewKey,
+    },
+    /// Makes an entity in the actor's account, under a new id, without keys and groups.
+    Create(Actor, EntityRow),
+    /// Changes or deletes an entity of the actor's account.
+    Change {
+        /// Who.
+        actor: Actor,
+        /// Which.
+        entity: UserId,
+        /// Its revision under which the gateway allowed this.
+        revision: u64,
+        /// How.
+        change: Change,
+    },
+}
 
 /// What changes answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum IdentityReply {}
+pub enum IdentityReply {
+    /// It is done.
+    Done,
+    /// A part is done.
+    More,
+    /// The id of what was made.
+    Made(UserId),
+    /// The number of a policy's new version.
+    Version(u32),
+}
 
 /// Why a change was refused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum IdentityProblem {}
+pub enum IdentityProblem {
+    /// What is named is not there.
+    #[error("The {0} cannot be found.")]
+    Missing(String),
+    /// A name is taken.
+    #[error("The {0} already exists.")]
+    Exists(String),
+    /// Something must be done before it can be deleted.
+    #[error("It cannot be deleted: {0} first.")]
+    InUse(String),
+    /// What there would be too many of, and how many there may be.
+    #[error("Cannot exceed the quota of {1} {0}.")]
+    Quota(String, u64),
+}
 
-/// Questions.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum IdentityQuery {}
-
-/// Their answers.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum IdentityAnswer {}
+impl From<IdentityProblem> for Stop {
+    fn from(problem: IdentityProblem) -> Self {
+        Rejection::Identity(problem).into()
+    }
+}
 
 pub(crate) fn decide<R: Read>(
-    _step: &mut Step<'_, R>,
+    step: &mut Step<'_, R>,
     _session: SessionId,
     command: &IdentityCommand,
 ) -> Result<Reply, Stop> {
-    match *command {}
-}
-
-pub(crate) fn answer(_rows: &impl Read, query: &IdentityQuery) -> Result<IdentityAnswer, StoreError> {
-    match *query {}
+    let reply = match command {
+        IdentityCommand::CreateAccount { name, email, key } => {
+            accounts::create(step, name, email.as_deref(), key)
+        }
+        IdentityCommand::DeleteAccount(account) => accounts::delete(step, *account),
+        IdentityCommand::ReplaceRootKey(account, key) => accounts::replace_root_key(step, *account, key),
+        IdentityCommand::CreateUser {
+            account,
+            name,
+            policy,
+            key,
+        } => accounts::create_user(step, *account, name, policy, key),
+        IdentityCommand::Create(actor, row) => {
+            authority::check_actor(step, *actor)?;
+            entities::create(step, AccountId::of(actor.user), row).map(|row| IdentityReply::Made(row.id))
+        }
+        IdentityCommand::Change {
+            actor,
+            entity,
+            revision,
+            change,
+        } => {
+            authority::check_actor(step, *actor)?;
+            let is_meant =
+                |row: &EntityRow| row.revision == *revision && row.account() == AccountId::of(actor.user);
+            let row = entities::load(step, *entity)?.filter(is_meant);
+            change::apply(step, &row.ok_or(Rejection::StaleSettings)?, change)
+        }
+    }?;
+    Ok(Reply::Identity(Box::new(reply)))
 }

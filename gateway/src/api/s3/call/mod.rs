@@ -3,24 +3,25 @@
 pub(crate) mod authorize;
 pub(crate) mod convert;
 pub(crate) mod errors;
+mod identity;
 pub(crate) mod level;
 pub(crate) mod quota;
 mod reservation;
 
+pub(crate) use identity::{Identity, identify, identify_signer, user_now};
+
 use crate::api::audit::{AUDIT, AuditLine};
-use crate::api::context::{ApiContext, RootKeys};
+use crate::api::context::ApiContext;
 use crate::api::s3::answer::Owner;
 use crate::api::s3::call::authorize::{Caller, Needs, RequestFacts};
-use crate::api::s3::call::errors::s3_error;
 use crate::api::s3::call::level::KnownLevel;
 use crate::api::s3::error::{ErrorCode, Result};
 use crate::api::s3::io::answer_body::ObjectBytes;
 use crate::api::s3::io::late::Progress;
 use crate::api::s3::io::request_body::RequestBody;
 use crate::api::s3::{BodyPlan, Reply, S3Error};
-use crate::data::settings::{Bucket, User};
+use crate::data::settings::Bucket;
 use crate::data::store::Store;
-use crate::error::Error;
 use crate::memory::{Budget, Reservation};
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -29,7 +30,6 @@ use std::sync::{Arc, OnceLock};
 use tracing::info;
 use ullage_model::ids::UserId;
 use ullage_model::namespace::rows::{ANONYMOUS_USER, BucketRow, ROOT_USER};
-use ullage_model::rejection::Rejection;
 
 /// Name of the root user, which no other may have.
 pub(crate) const ROOT_NAME: &str = "root";
@@ -125,62 +125,6 @@ pub(crate) enum Answer {
         /// All bytes together.
         bytes: u64,
     },
-}
-
-/// Whoever holds an access key.
-#[derive(Debug)]
-pub(crate) enum Identity<'a> {
-    /// The holder of the gateway's root keys.
-    Root(&'a RootKeys),
-    /// A user.
-    User(Arc<User>),
-}
-
-impl Identity<'_> {
-    /// The secret that belongs to the access key.
-    pub(crate) fn secret(&self) -> &str {
-        match self {
-            Self::Root(keys) => &keys.secret_key,
-            Self::User(user) => &user.secret,
-        }
-    }
-
-    /// Name for people.
-    pub(crate) fn name(&self) -> &str {
-        match self {
-            Self::Root(_) => ROOT_NAME,
-            Self::User(user) => &user.row.name,
-        }
-    }
-
-    /// Who asks, once the signature has held.
-    pub(crate) fn caller(&self) -> Caller {
-        match self {
-            Self::Root(_) => Caller::root(),
-            Self::User(user) => Caller::user(user),
-        }
-    }
-}
-
-/// Who holds an access key.
-///
-/// # Errors
-/// InvalidAccessKeyId when nobody does.
-pub(crate) async fn identify<'a>(
-    shared: &'a ApiContext,
-    store: &Store,
-    access_key: &str,
-) -> Result<Identity<'a>> {
-    if access_key == shared.root.access_key {
-        return Ok(Identity::Root(&shared.root));
-    }
-    match store.user(access_key).await {
-        Ok(user) => Ok(Identity::User(user)),
-        Err(Error::Rejected(Rejection::NoSuchAccessKey)) => {
-            Err(S3Error::from(ErrorCode::InvalidAccessKeyId).with("AWSAccessKeyId", access_key))
-        }
-        Err(error) => Err(s3_error(error)),
-    }
 }
 
 /// Changes a bucket, with a line of the audit log: who changed which, and what became of it. The change is on the heap,

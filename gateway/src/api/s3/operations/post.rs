@@ -8,7 +8,7 @@ use crate::api::context::ApiContext;
 use crate::api::s3::answer::{CompleteAnswer, PostAnswer};
 use crate::api::s3::call::authorize::{Caller, RequestFacts};
 use crate::api::s3::call::level::KnownLevel;
-use crate::api::s3::call::{Call, identify};
+use crate::api::s3::call::{Call, identify_signer};
 use crate::api::s3::error::{ErrorCode, Result, S3Error};
 use crate::api::s3::form::{FormFields, PostPolicy, check_head};
 use crate::api::s3::io::form::{FORM_MEMORY, Form, boundary};
@@ -153,7 +153,7 @@ async fn signer(posted: &Posted<'_>, fields: &FormFields, bucket: &str) -> Resul
     }
     let shared = posted.shared;
     let credential = Credential::of_form(fields, posted.realm)?;
-    let identity = identify(shared, posted.store, credential.access_key()).await?;
+    let identity = identify_signer(shared, posted.store, &credential).await?;
     let authenticated = credential.verify(identity.secret(), &shared.signing_keys)?;
     let policy = PostPolicy::parse(fields.require("policy")?)?;
     policy.check(fields, bucket, posted.now)?;

@@ -4,8 +4,8 @@ use super::super::error::{ErrorCode, Result, S3Error};
 use super::super::form::FormFields;
 use super::super::head::Head;
 use super::{
-    ALGORITHM, Claim, Credential, Payload, Realm, Scheme, Version, check_scope, claim, malformed,
-    no_session_tokens, version_2, version_2_refused,
+    ALGORITHM, Claim, Credential, Payload, Realm, SESSION_TOKEN, Scheme, Version, check_scope, claim,
+    malformed, version_2, version_2_refused,
 };
 use crate::time::UnixMs;
 
@@ -28,17 +28,14 @@ impl Credential {
     /// Finds and checks a form's credentials, all but the signature. How long they hold is the policy's word.
     ///
     /// # Errors
-    /// InvalidArgument for a field that is missing; AuthorizationQueryParametersError; InvalidToken for session
-    /// tokens; InvalidRequest for Signature Version 2 where it is not taken.
+    /// InvalidArgument for a field that is missing; AuthorizationQueryParametersError;
+    /// InvalidRequest for Signature Version 2 where it is not taken.
     pub fn of_form(fields: &FormFields, realm: Realm<'_>) -> Result<Self> {
         if fields.get("awsaccesskeyid").or(fields.get("signature")).is_some() {
             return match realm.version_2 {
                 true => version_2::of_form(fields),
                 false => Err(version_2_refused()),
             };
-        }
-        if fields.get("x-amz-security-token").is_some() {
-            return Err(no_session_tokens());
         }
         let policy = fields.require("policy")?;
         if fields.require("x-amz-algorithm")? != ALGORITHM {
@@ -72,6 +69,7 @@ impl Credential {
             canonical_request: Vec::new(),
             string_to_sign: policy.to_owned(),
             other_strings_to_sign: Vec::new(),
+            session_token: fields.get(SESSION_TOKEN).map(str::to_owned),
         })
     }
 }

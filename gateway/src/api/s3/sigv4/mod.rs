@@ -29,6 +29,9 @@ use super::limits;
 use crate::time::UnixMs;
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
+const SESSION_TOKEN: &str = "x-amz-security-token";
+/// Bounds what signing keys are cached under, where a caller may name any region.
+const REGION_BYTES_MAX: usize = 255;
 const INCOMPLETE_QUERY: &str = "Query-string authentication version 4 requires the X-Amz-Algorithm, X-Amz-Credential, \
      X-Amz-Signature, X-Amz-Date, X-Amz-SignedHeaders, and X-Amz-Expires parameters.";
 
@@ -71,6 +74,7 @@ pub struct Credential {
     /// `ACCESS/20130524/us-east-1/s3/aws4_request`
     full_scope: String,
     access_key_bytes: usize,
+    session_token: Option<String>,
     scheme: Scheme,
     timestamp: String,
     signature: String,
@@ -162,7 +166,7 @@ impl Credential {
     /// AccessDenied without credentials, for headers that act but are not
     /// signed and for presigned URLs out of time; RequestTimeTooSkewed;
     /// AuthorizationHeaderMalformed or AuthorizationQueryParametersError;
-    /// InvalidToken for session tokens; InvalidRequest for Signature Version 2 where it is not taken.
+    /// InvalidRequest for Signature Version 2 where it is not taken.
     pub fn parse(head: &Head<'_>, realm: Realm<'_>, now: UnixMs) -> Result<Self> {
         Self::find(head, realm, now)?.ok_or_else(|| ErrorCode::AccessDenied.into())
     }
@@ -178,10 +182,43 @@ impl Credential {
             Some(Found::Two(claim)) => return version_2::of_request(head, &claim, now).map(Some),
             Some(Found::Four(claim)) => claim,
         };
-        if head.amz("x-amz-security-token")?.is_some() {
-            return Err(no_session_tokens());
+        Self::of_claim(head, &claim, realm, now, None).map(Some)
+    }
+
+    /// As [`Credential::find`], for a request to IAM or STS: Version 4 alone, over the whole `body`, and for any region, as
+    /// these services have none.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn of_query_api(head: &Head<'_>, service: &str, body: &[u8], now: UnixMs) -> Result<Option<Self>> {
+        match claim(head)? {
+            None => Ok(None),
+            Some(Found::Two(_)) => Err(version_2_refused()),
+            Some(Found::Four(claim)) => {
+                let region = claim.credential.rsplit('/').nth(2).unwrap_or_default();
+                if region.len() > REGION_BYTES_MAX {
+                    return Err(malformed(claim.scheme, "The name of the region is too long."));
+                }
+                let realm = Realm {
+                    region,
+                    service,
+                    version_2: false,
+                };
+                let digest = hex::encode(super::sha256::sha256(body));
+                Self::of_claim(head, &claim, realm, now, Some(&digest)).map(Some)
+            }
         }
-        let scope = check_scope(&claim, realm)?;
+    }
+
+    /// `body_digest` is the SHA-256 of a body that has been read, in place of what the head says of it.
+    fn of_claim(
+        head: &Head<'_>,
+        claim: &Claim<'_>,
+        realm: Realm<'_>,
+        now: UnixMs,
+        body_digest: Option<&str>,
+    ) -> Result<Self> {
+        let scope = check_scope(claim, realm)?;
         let timestamp = match claim.scheme {
             Scheme::Header => check_clock(head, now)?.amz_date(),
             Scheme::Presigned | Scheme::Form => check_presigned_time(head, now)?,
@@ -197,7 +234,10 @@ impl Credential {
             ));
         }
         check_signed_headers(head, claim.signed_headers, claim.scheme)?;
-        let (payload, payload_text) = payload::of_request(head, claim.scheme)?;
+        let (payload, payload_text) = match body_digest {
+            Some(digest) => (Payload::parse(digest)?, digest),
+            None => payload::of_request(head, claim.scheme)?,
+        };
         let forms = canonical::forms(head, claim.signed_headers);
         let canonical_request = |(path, folded): &(Cow<'_, str>, _)| {
             canonical::request(head, (path, *folded), claim.signed_headers, payload_text)
@@ -210,7 +250,7 @@ impl Credential {
         let other_strings_to_sign = others.collect();
         let canonical_request = canonical_request(&forms[0]);
         let string_to_sign = string_to_sign(&canonical_request);
-        Ok(Some(Self {
+        Ok(Self {
             version: Version::Four,
             full_scope: claim.credential.to_owned(),
             access_key_bytes: scope.access_key.len(),
@@ -221,7 +261,13 @@ impl Credential {
             canonical_request,
             string_to_sign,
             other_strings_to_sign,
-        }))
+            session_token: head.amz(SESSION_TOKEN)?.map(str::to_owned),
+        })
+    }
+
+    /// The token of temporary credentials. Clients that have none may send an empty one.
+    pub fn session_token(&self) -> Option<&str> {
+        self.session_token.as_deref().filter(|token| !token.is_empty())
     }
 
     /// Whose secret [`Credential::verify`] needs.
@@ -291,13 +337,6 @@ impl Credential {
     }
 }
 
-fn no_session_tokens() -> S3Error {
-    S3Error::new(
-        ErrorCode::InvalidToken,
-        "Session tokens are not supported. Sign with a key pair of a user.",
-    )
-}
-
 fn malformed(scheme: Scheme, message: impl Into<std::borrow::Cow<'static, str>>) -> S3Error {
     let code = match scheme {
         Scheme::Header => ErrorCode::AuthorizationHeaderMalformed,
@@ -341,13 +380,13 @@ fn no_claim(head: &Head<'_>) -> Result<()> {
         "x-amz-date",
         "x-amz-expires",
         "x-amz-signedheaders",
-        "x-amz-security-token",
+        SESSION_TOKEN,
     ];
     let mut names = head.query().iter().map(|(name, _)| name);
     if names.any(|name| belongs.iter().any(|known| name.eq_ignore_ascii_case(known))) {
         return Err(malformed(Scheme::Presigned, INCOMPLETE_QUERY));
     }
-    if head.headers().contains_key("x-amz-security-token") {
+    if head.headers().contains_key(SESSION_TOKEN) {
         return Err(S3Error::new(
             ErrorCode::AccessDenied,
             "The request has a session token and no signature.",

@@ -220,7 +220,7 @@ fn claims_out_of_form_are_refused() {
     check_get("/test.txt", &payload(""), Err(ErrorCode::InvalidRequest));
     check_get("/test.txt", &payload("abc"), Err(ErrorCode::InvalidArgument));
     let token = get_with(&[("x-amz-security-token", "t")], GET_SIGNED, GET_SIGNATURE);
-    check_get("/test.txt", &token, Err(ErrorCode::InvalidToken));
+    check_get("/test.txt", &token, Err(ErrorCode::AccessDenied));
 }
 
 #[test]
@@ -317,7 +317,7 @@ fn presigned_urls_cannot_be_added_to() {
         &format!("{PRESIGNED}&X-Amz-Security-Token=t"),
         &[],
         0,
-        Err(ErrorCode::InvalidToken),
+        Err(ErrorCode::SignatureDoesNotMatch),
     );
 }
 

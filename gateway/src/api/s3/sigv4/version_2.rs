@@ -18,7 +18,7 @@ use super::super::form::FormFields;
 use super::super::head::Head;
 use super::super::limits;
 use super::super::route::is_distinguishing;
-use super::{Authenticated, Credential, Payload, Scheme, Version, check_clock, no_session_tokens};
+use super::{Authenticated, Credential, Payload, SESSION_TOKEN, Scheme, Version, check_clock};
 use crate::time::UnixMs;
 
 /// Parameters that botocore and the reference sign.
@@ -101,9 +101,6 @@ pub(super) fn presigned_claim<'a>(head: &'a Head<'_>) -> Result<Claim<'a>> {
 
 /// The claim of a request, complete but for the secret.
 pub(super) fn of_request(head: &Head<'_>, claim: &Claim<'_>, now: UnixMs) -> Result<Credential> {
-    if head.amz("x-amz-security-token")?.is_some() {
-        return Err(no_session_tokens());
-    }
     check_unambiguous(head)?;
     let (scheme, date) = match claim.expires {
         None => (Scheme::Header, signed_date(head, now)?),
@@ -121,6 +118,7 @@ pub(super) fn of_request(head: &Head<'_>, claim: &Claim<'_>, now: UnixMs) -> Res
     };
     credential(
         claim,
+        head.amz(SESSION_TOKEN)?,
         scheme,
         payload,
         string_to_sign(&path)?,
@@ -135,20 +133,25 @@ pub(super) fn of_request(head: &Head<'_>, claim: &Claim<'_>, now: UnixMs) -> Res
 
 /// The claim of a form: its policy is what is signed.
 pub(super) fn of_form(fields: &FormFields) -> Result<Credential> {
-    if fields.get("x-amz-security-token").is_some() {
-        return Err(no_session_tokens());
-    }
     let claim = Claim {
         access_key: fields.require("awsaccesskeyid")?,
         signature: Cow::Borrowed(fields.require("signature")?),
         expires: None,
     };
     let policy = fields.require("policy")?.to_owned();
-    credential(&claim, Scheme::Form, Payload::Unsigned, policy, Vec::new())
+    credential(
+        &claim,
+        fields.get(SESSION_TOKEN),
+        Scheme::Form,
+        Payload::Unsigned,
+        policy,
+        Vec::new(),
+    )
 }
 
 fn credential(
     claim: &Claim<'_>,
+    session_token: Option<&str>,
     scheme: Scheme,
     payload: Payload,
     string_to_sign: String,
@@ -161,6 +164,7 @@ fn credential(
         version: Version::Two,
         full_scope: claim.access_key.to_owned(),
         access_key_bytes: claim.access_key.len(),
+        session_token: session_token.map(str::to_owned),
         scheme,
         timestamp: String::new(),
         signature: claim.signature.trim().to_owned(),

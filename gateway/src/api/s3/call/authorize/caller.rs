@@ -1,9 +1,9 @@
 //! Who asks, and what policies know it as.
 
-use crate::api::s3::call::{Call, identify};
+use crate::api::s3::call::{Call, user_now};
 use crate::api::s3::error::Result;
 use crate::data::settings::{Bucket, User};
-use crate::policy::{Identity, Policy, Principal};
+use crate::policy::{Identity, Principal};
 use std::sync::Arc;
 use ullage_model::command::Actor;
 use ullage_model::ids::UserId;
@@ -24,7 +24,7 @@ pub(crate) struct Caller {
 #[derive(Clone, Debug)]
 enum CallerKind {
     Root,
-    User(Arc<User>, String, Vec<Arc<Policy>>),
+    User(Arc<User>),
     Service(Arc<Delivery>),
     Anonymous,
 }
@@ -68,10 +68,9 @@ impl Caller {
 
     /// A user who holds an access key.
     pub(crate) fn user(user: &Arc<User>) -> Self {
-        let policies = user.policy().cloned().map(Arc::new).into_iter().collect();
         Self {
             actor: user.actor(),
-            kind: CallerKind::User(Arc::clone(user), format!("{:064x}", user.row.user.0), policies),
+            kind: CallerKind::User(Arc::clone(user)),
         }
     }
 
@@ -88,7 +87,7 @@ impl Caller {
     /// Its settings, if it has any.
     pub(crate) fn as_user(&self) -> Option<&Arc<User>> {
         match &self.kind {
-            CallerKind::User(user, ..) => Some(user),
+            CallerKind::User(user) => Some(user),
             _ => None,
         }
     }
@@ -109,12 +108,7 @@ impl Caller {
     pub(crate) fn principal(&self) -> Principal<'_> {
         match &self.kind {
             CallerKind::Root => Principal::Root { id: ROOT_ID },
-            CallerKind::User(user, id, _) => Principal::User {
-                account: AccountId::FIRST,
-                path: "/",
-                name: &user.row.name,
-                id,
-            },
+            CallerKind::User(user) => user.principal(),
             CallerKind::Service(delivery) => Principal::Service(delivery.service),
             CallerKind::Anonymous => Principal::Anonymous,
         }
@@ -123,10 +117,7 @@ impl Caller {
     /// The policies that come with it.
     pub(crate) fn identity(&self) -> Identity<'_> {
         match &self.kind {
-            CallerKind::User(_, _, policies) => Identity {
-                policies,
-                ..Identity::default()
-            },
+            CallerKind::User(user) => user.identity(),
             _ => Identity::default(),
         }
     }
@@ -135,8 +126,8 @@ impl Caller {
 impl Call<'_> {
     /// The caller as it is now, after its settings changed under a decision.
     pub(crate) async fn caller_now(&self) -> Result<Caller> {
-        match self.access_key {
-            Some(access_key) => Ok(identify(self.shared, self.store, access_key).await?.caller()),
+        match self.caller.as_user() {
+            Some(user) => Ok(Caller::user(&user_now(self.store, user).await?)),
             None => Ok(self.caller.clone()),
         }
     }

@@ -1,0 +1,332 @@
+//! One request: who asks, which entity it names, and whether it may.
+
+use super::Service;
+use super::actions::Work;
+use super::arn::{Arn, arn};
+use super::changes::Edit;
+use super::error::{IamError, Result};
+use super::listings;
+use super::parameters::Parameters;
+use super::reads::Aspect;
+use super::sts::Grant;
+use super::views::element;
+use crate::api::context::ApiContext;
+use crate::api::s3::xml::XmlWriter;
+use crate::data::settings::{BuiltinPolicy, SessionKind, User};
+use crate::data::store::Store;
+use crate::policy::{Act, Ask, Decision, NamedFacts, Policies, Principal, evaluate};
+use crate::proxies::Peer;
+use crate::time::UnixMs;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use http::StatusCode;
+use std::ops::Deref;
+use std::sync::{Arc, OnceLock};
+use ullage_model::cluster_time::WallTime;
+use ullage_model::namespace::identity::{Entity, EntityRow, Kind, PolicyName, Rights};
+use ullage_model::namespace::rows::ROOT_USER;
+use zeroize::Zeroizing;
+
+/// A request whose action is known.
+pub(super) struct Request<'a> {
+    pub(super) shared: &'a ApiContext,
+    pub(super) store: &'a Store,
+    pub(super) id: String,
+    pub(super) action: &'static str,
+    pub(super) work: Work,
+    pub(super) parameters: Parameters,
+    pub(super) peer: Peer,
+    pub(super) user_agent: Option<&'a str>,
+    pub(super) now: WallTime,
+    /// For the audit log: issuer and subject of an ID token.
+    pub(super) web_subject: OnceLock<String>,
+    /// For the audit log: the access key that was handed out.
+    pub(super) made_key: OnceLock<String>,
+}
+
+impl Request<'_> {
+    /// The answer, with what `result` writes.
+    pub(super) fn answer(&self, result: impl FnOnce(&mut XmlWriter)) -> String {
+        let (root, inner) = (
+            format!("{}Response", self.action),
+            format!("{}Result", self.action),
+        );
+        let mut xml = Service::of(self.work).document(&root);
+        xml.open(&inner);
+        result(&mut xml);
+        xml.close(&inner);
+        xml.open("ResponseMetadata");
+        xml.text("RequestId", &self.id);
+        xml.close("ResponseMetadata");
+        xml.close(&root);
+        xml.finish()
+    }
+
+    pub(super) async fn require_level(&self) -> Result<()> {
+        if self.store.has_identities().await? {
+            return Ok(());
+        }
+        let why = "IAM and STS can be used when the upgrade of this store has been finalized: `ullage admin upgrade finalize`.";
+        Err(IamError::new(StatusCode::NOT_IMPLEMENTED, "NotImplemented", why))
+    }
+
+    /// An access key of 80 random bits behind `prefix`, and a secret of 240, shaped like Amazon's.
+    pub(super) fn draw_keys(&self, prefix: &str) -> (String, Zeroizing<String>) {
+        const BASE32: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
+        let mut bytes = Zeroizing::new([0; 16 + 30]);
+        self.shared.random.fill(bytes.as_mut_slice());
+        let (key, secret) = bytes.split_at(16);
+        let key = key
+            .iter()
+            .map(|byte| char::from(BASE32[usize::from(*byte) % BASE32.len()]));
+        (
+            prefix.chars().chain(key).collect(),
+            STANDARD.encode(secret).into(),
+        )
+    }
+
+    /// What policies may ask of every request.
+    pub(super) fn facts_of<'p>(&self, principal: Principal<'p>) -> NamedFacts<'p> {
+        let facts = NamedFacts::new(principal)
+            .at(UnixMs(self.now.0))
+            .from(self.peer.address, self.peer.is_secure);
+        with_known(facts, "aws:UserAgent", self.user_agent).with("aws:RequestedRegion", &self.shared.region)
+    }
+
+    /// The stored entity of exactly this ARN, in whichever account.
+    pub(super) async fn entity_at(&self, named: Arn<'_>) -> Result<Option<Box<Entity>>> {
+        let Some(account) = named.account else {
+            return Ok(None);
+        };
+        let found = self.store.entity(account, named.kind, named.name).await?;
+        Ok(found.filter(|entity| Arn::of(&entity.row) == named))
+    }
+}
+
+/// A request whose signature has held.
+pub(super) struct Call<'a> {
+    pub(super) request: &'a Request<'a>,
+    pub(super) user: Arc<User>,
+}
+
+impl<'a> Deref for Call<'a> {
+    type Target = Request<'a>;
+
+    fn deref(&self) -> &Request<'a> {
+        self.request
+    }
+}
+
+impl Call<'_> {
+    /// What temporary credentials cannot do whatever policies say, as at Amazon: they would make lasting keys, or prolong
+    /// themselves.
+    pub(super) fn check_credentials(&self) -> Result<()> {
+        match (self.user.terms().map(|terms| &terms.kind), self.work) {
+            (None, _) | (Some(SessionKind::Own | SessionKind::Role(_)), Work::Session(Grant::Role)) => Ok(()),
+            (Some(SessionKind::Role(_)), work) if Service::of(work) == Service::Iam => Ok(()),
+            _ => Err(IamError::denied(format!(
+                "Cannot call {} with these session credentials.",
+                self.action
+            ))),
+        }
+    }
+
+    /// What policies may ask of the request and its caller.
+    pub(super) fn facts(&self) -> NamedFacts<'_> {
+        let facts = with_each(
+            self.facts_of(self.user.principal()),
+            "aws:PrincipalTag/",
+            self.user.tags(),
+        );
+        let facts = with_known(
+            facts,
+            "aws:TokenIssueTime",
+            self.user.token_issued().map(UnixMs::iso8601),
+        );
+        match self.user.terms() {
+            Some(terms) => with_each(facts, "", &terms.facts).with("aws:MultiFactorAuthPresent", "false"),
+            None => facts,
+        }
+    }
+
+    /// Requires that the caller may do the request's action with a resource of its account.
+    pub(super) fn authorize(&self, resource: &str, facts: &NamedFacts<'_>) -> Result<()> {
+        self.authorize_action(self.action, resource, facts)
+    }
+
+    /// The same for another action of the same service.
+    pub(super) fn authorize_action(
+        &self,
+        action: &str,
+        resource: &str,
+        facts: &NamedFacts<'_>,
+    ) -> Result<()> {
+        let action = format!("{}:{action}", Service::of(self.work).name());
+        let policies = Policies {
+            identity: self.user.identity(),
+            account: self.user.account(),
+            ..Policies::default()
+        };
+        let facts = facts
+            .clone()
+            .with("aws:ResourceAccount", policies.account.to_string());
+        judge(self.user.principal(), &action, resource, &facts, policies)
+    }
+
+    /// The same with an entity, of which policies may ask too.
+    pub(super) fn authorize_on(&self, row: &EntityRow, facts: NamedFacts<'_>) -> Result<()> {
+        let facts = self.with_policy(
+            with_resource(facts, row),
+            "iam:PermissionsBoundary",
+            row.boundary.as_ref(),
+        );
+        self.authorize(&arn(row), &facts)
+    }
+
+    /// With the ARN of a policy under `key`.
+    pub(super) fn with_policy<'f>(
+        &self,
+        facts: NamedFacts<'f>,
+        key: &str,
+        policy: Option<&PolicyName>,
+    ) -> NamedFacts<'f> {
+        with_known(
+            facts,
+            key,
+            policy.map(|it| Arn::of_policy(self.user.account(), it).to_string()),
+        )
+    }
+
+    /// The policy that a parameter names by its ARN.
+    pub(super) fn policy_named(&self, parameter: &str) -> Result<PolicyName> {
+        Arn::parse(self.parameters.required(parameter)?, Kind::Policy)?.policy_in(self.user.account())
+    }
+
+    /// The entity of the caller's account that the request names, not yet authorized. That there is none is told only to
+    /// those who would be allowed.
+    pub(super) async fn target(&self, kind: Kind) -> Result<Box<Entity>> {
+        let account = self.user.account();
+        let (named, found) = match kind {
+            Kind::User if self.parameters.get("UserName").is_none() && self.may_mean_caller() => {
+                return self.own_entity().await;
+            }
+            Kind::User | Kind::Group | Kind::Role => {
+                let name = self.parameters.required(&format!("{}Name", element(kind)))?;
+                (
+                    Arn {
+                        account: Some(account),
+                        kind,
+                        path: "/",
+                        name,
+                    },
+                    self.store.entity(account, kind, name).await?,
+                )
+            }
+            Kind::Policy | Kind::Provider => {
+                let named = Arn::parse(self.parameters.required(&format!("{}Arn", element(kind)))?, kind)?;
+                let found = match (named.account, BuiltinPolicy::named(named.name)) {
+                    (None, Some(builtin)) if named.path == "/" => {
+                        Some(Box::new(listings::builtin(self, builtin).await?))
+                    }
+                    (Some(own), _) if own == account => self.entity_at(named).await?,
+                    _ => None,
+                };
+                (named, found)
+            }
+        };
+        if found.is_none() {
+            self.authorize(&named.to_string(), &self.facts())?;
+        }
+        found.ok_or_else(|| IamError::missing(format!("{kind} with name {}", named.name)))
+    }
+
+    fn may_mean_caller(&self) -> bool {
+        matches!(
+            self.work,
+            Work::Read(
+                _,
+                Aspect::Itself | Aspect::Keys | Aspect::NoneOf(_) | Aspect::LoginProfile
+            ) | Work::Change(_, Edit::AddKey | Edit::SetKeyStatus | Edit::DeleteKey)
+        )
+    }
+
+    async fn own_entity(&self) -> Result<Box<Entity>> {
+        if self.user.terms().is_some() {
+            return Err(IamError::validation(
+                "Must specify UserName when calling with the credentials of a role.",
+            ));
+        }
+        match self.user.row.user {
+            ROOT_USER => Ok(Box::new(Rights::of_first_root().entity.into())),
+            id => self
+                .store
+                .entity_by_id(id)
+                .await?
+                .ok_or_else(|| IamError::missing("calling user")),
+        }
+    }
+}
+
+/// Requires that the policies allow it.
+pub(super) fn judge(
+    principal: Principal<'_>,
+    action: &str,
+    resource: &str,
+    facts: &NamedFacts<'_>,
+    policies: Policies<'_>,
+) -> Result<()> {
+    let ask = Ask {
+        principal: &principal,
+        action: Act::Other(action),
+        resource,
+        facts,
+    };
+    match evaluate(&ask, policies) {
+        Decision::Allowed => Ok(()),
+        Decision::Denied | Decision::NotAllowed | Decision::Open => {
+            Err(not_authorized(principal, action, resource))
+        }
+    }
+}
+
+pub(super) fn not_authorized(principal: Principal<'_>, action: &str, resource: &str) -> IamError {
+    let who = principal.arn().unwrap_or_else(|| "The web identity".to_owned());
+    IamError::denied(format!(
+        "{who} is not authorized to perform: {action} on resource: {resource}"
+    ))
+}
+
+pub(super) fn with_known<'f>(
+    facts: NamedFacts<'f>,
+    key: &str,
+    value: Option<impl Into<String>>,
+) -> NamedFacts<'f> {
+    value
+        .into_iter()
+        .fold(facts, |facts, value| facts.with(key, value))
+}
+
+pub(super) fn with_each<'f>(
+    facts: NamedFacts<'f>,
+    prefix: &str,
+    pairs: &[(String, String)],
+) -> NamedFacts<'f> {
+    pairs.iter().fold(facts, |facts, (key, value)| {
+        facts.with(format!("{prefix}{key}"), value)
+    })
+}
+
+/// With the tags that an entity has.
+pub(super) fn with_resource<'f>(facts: NamedFacts<'f>, row: &EntityRow) -> NamedFacts<'f> {
+    with_each(
+        with_each(facts, "iam:ResourceTag/", &row.tags),
+        "aws:ResourceTag/",
+        &row.tags,
+    )
+}
+
+/// With the tags that the request sets.
+pub(super) fn with_request_tags<'f>(facts: NamedFacts<'f>, tags: &[(String, String)]) -> NamedFacts<'f> {
+    with_each(facts, "aws:RequestTag/", tags)
+        .with_all("aws:TagKeys", tags.iter().map(|(key, _)| key.clone()).collect())
+}

@@ -1,0 +1,105 @@
+//! Errors of IAM and STS, with the codes and statuses of Amazon's API references.
+
+use crate::api::s3::call::errors::s3_error;
+use crate::api::s3::{ErrorCode, S3Error};
+use crate::error::Error;
+use http::StatusCode;
+use ullage_model::namespace::identity::IdentityProblem;
+use ullage_model::rejection::Rejection;
+
+/// The caller or the entity changed between the judgement and the command.
+pub(super) const STALE: &str = "ConcurrentModification";
+
+/// One refusal or failure.
+#[derive(Clone, Debug)]
+pub(super) struct IamError {
+    pub(super) status: StatusCode,
+    pub(super) code: &'static str,
+    pub(super) message: String,
+}
+
+pub(super) type Result<T> = std::result::Result<T, IamError>;
+
+impl IamError {
+    pub(super) fn new(status: StatusCode, code: &'static str, message: impl Into<String>) -> Self {
+        Self {
+            status,
+            code,
+            message: message.into(),
+        }
+    }
+
+    pub(super) fn bad(code: &'static str, message: impl Into<String>) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, code, message)
+    }
+
+    /// A parameter is missing or not of its form.
+    pub(super) fn validation(message: impl Into<String>) -> Self {
+        Self::bad("ValidationError", message)
+    }
+
+    /// A parameter has its form and cannot be meant.
+    pub(super) fn invalid(message: impl Into<String>) -> Self {
+        Self::bad("InvalidInput", message)
+    }
+
+    pub(super) fn denied(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::FORBIDDEN, "AccessDenied", message)
+    }
+
+    pub(super) fn missing(what: impl Into<String>) -> Self {
+        Self::from(&IdentityProblem::Missing(what.into()))
+    }
+}
+
+impl From<&IdentityProblem> for IamError {
+    fn from(problem: &IdentityProblem) -> Self {
+        let (status, code) = match problem {
+            IdentityProblem::Missing(_) => (StatusCode::NOT_FOUND, "NoSuchEntity"),
+            IdentityProblem::Exists(_) => (StatusCode::CONFLICT, "EntityAlreadyExists"),
+            IdentityProblem::InUse(_) => (StatusCode::CONFLICT, "DeleteConflict"),
+            IdentityProblem::Quota(..) => (StatusCode::CONFLICT, "LimitExceeded"),
+        };
+        Self::new(status, code, problem.to_string())
+    }
+}
+
+impl From<&IdentityProblem> for S3Error {
+    fn from(problem: &IdentityProblem) -> Self {
+        Self::new(ErrorCode::InvalidRequest, problem.to_string())
+    }
+}
+
+/// Errors of authentication, of the request's form, and of the cluster.
+impl From<S3Error> for IamError {
+    fn from(error: S3Error) -> Self {
+        let (status, code) = match error.code() {
+            ErrorCode::InvalidAccessKeyId | ErrorCode::InvalidToken => {
+                (StatusCode::FORBIDDEN, "InvalidClientTokenId")
+            }
+            ErrorCode::ExpiredToken => (StatusCode::FORBIDDEN, "ExpiredToken"),
+            ErrorCode::AuthorizationHeaderMalformed | ErrorCode::AuthorizationQueryParametersError => {
+                (StatusCode::BAD_REQUEST, "IncompleteSignature")
+            }
+            ErrorCode::SlowDown => (StatusCode::BAD_REQUEST, "Throttling"),
+            ErrorCode::InternalError => (error.status(), "ServiceFailure"),
+            other => (error.status(), other.as_str()),
+        };
+        Self::new(status, code, error.message())
+    }
+}
+
+impl From<Error> for IamError {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::Rejected(Rejection::Identity(problem)) => Self::from(&problem),
+            Error::Rejected(Rejection::Invalid(why)) => Self::invalid(why),
+            Error::StaleSettings => Self::new(
+                StatusCode::CONFLICT,
+                STALE,
+                "Other requests are changing the same entities. Try again.",
+            ),
+            other => s3_error(other).into(),
+        }
+    }
+}

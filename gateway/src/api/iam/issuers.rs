@@ -1,0 +1,157 @@
+//! The public keys of OpenID Connect issuers. Only servers that the operator has listed are ever asked, whatever tokens,
+//! providers or discovery documents name; redirects are not followed.
+
+use super::error::{IamError, Result};
+use super::web_identity::invalid_token;
+use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
+use jsonwebtoken::{AlgorithmFamily, DecodingKey};
+use reqwest::Url;
+use serde_json::Value;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Mutex;
+use tracing::warn;
+
+/// How long keys are used: one that its issuer withdraws counts for so long still.
+const KEYS_KEPT: Duration = Duration::from_secs(600);
+/// Least time between two fetches from an issuer; strangers can cause one by naming a new key.
+const FETCH_PAUSE: Duration = Duration::from_secs(30);
+/// How long each of the two documents may take.
+const FETCH_PATIENCE: Duration = Duration::from_secs(10);
+/// Most bytes of each.
+const DOCUMENT_BYTES_MAX: usize = 512 * 1024;
+/// Most keys of an issuer (Amazon: 100).
+const KEYS_MAX: usize = 100;
+
+/// A key, with its id if it has one.
+type Key = (Option<String>, DecodingKey);
+type Fetched<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+/// The issuers that the operator allows, by their URLs without a last slash.
+#[derive(Debug)]
+pub(crate) struct Issuers(Vec<(String, Arc<Mutex<Known>>)>);
+
+/// Times are monotonic.
+#[derive(Debug, Default)]
+struct Known {
+    keys: Vec<Key>,
+    good_until: Duration,
+    next_fetch: Duration,
+}
+
+impl Issuers {
+    pub(crate) fn new(urls: &[String]) -> Self {
+        Self(
+            urls.iter()
+                .map(|url| (url.trim_end_matches('/').to_owned(), Arc::default()))
+                .collect(),
+        )
+    }
+
+    /// The issuer's keys of this id; all, for a token that names none.
+    pub(super) async fn keys(
+        &self,
+        issuer: &str,
+        id: Option<&str>,
+        now: Duration,
+    ) -> Result<Vec<DecodingKey>> {
+        let Some((url, known)) = self.0.iter().find(|(url, _)| url == issuer.trim_end_matches('/')) else {
+            return Err(invalid_token(format!(
+                "The issuer {issuer:.255} is not among the oidc_issuers of this store: ask its operator."
+            )));
+        };
+        let unreachable = || {
+            IamError::bad(
+                "IDPCommunicationError",
+                format!("The keys of {url} cannot be fetched; the gateway's log says why."),
+            )
+        };
+        let is_meant = |key: &Key| id.is_none() || key.0.as_deref() == id;
+        let mut known = Arc::clone(known).lock_owned().await;
+        if (now >= known.good_until || !known.keys.iter().any(is_meant)) && now >= known.next_fetch {
+            known.next_fetch = now + FETCH_PAUSE;
+            let (url, listed) = (url.clone(), self.listed());
+            // A task of its own: a client that hangs up does not use up the turn of all others.
+            let fetch = tokio::spawn(async move {
+                match fetch_keys(&url, &listed).await {
+                    Ok(keys) => (known.keys, known.good_until) = (keys, now + KEYS_KEPT),
+                    Err(error) => warn!(
+                        issuer = url,
+                        ?error,
+                        "cannot fetch the keys of an OpenID Connect issuer"
+                    ),
+                }
+                known
+            });
+            known = fetch.await.map_err(|_| unreachable())?;
+        }
+        if now >= known.good_until {
+            return Err(unreachable());
+        }
+        Ok(known
+            .keys
+            .iter()
+            .filter(|key| is_meant(key))
+            .map(|(_, key)| key.clone())
+            .collect())
+    }
+
+    fn listed(&self) -> Vec<Url> {
+        self.0
+            .iter()
+            .filter_map(|(url, _)| Url::parse(url).ok())
+            .collect()
+    }
+}
+
+/// By way of OpenID Connect Discovery 1.0, section 4.
+async fn fetch_keys(issuer: &str, listed: &[Url]) -> Fetched<Vec<Key>> {
+    let discovery = fetch(Url::parse(&format!("{issuer}/.well-known/openid-configuration"))?).await?;
+    if discovery["issuer"].as_str().map(|it| it.trim_end_matches('/')) != Some(issuer) {
+        return Err("its discovery document names another issuer".into());
+    }
+    let place = Url::parse(
+        discovery["jwks_uri"]
+            .as_str()
+            .ok_or("its discovery document has no jwks_uri")?,
+    )?;
+    if !listed.iter().any(|url| url.origin() == place.origin()) {
+        let origin = place.origin().ascii_serialization();
+        return Err(
+            format!("its keys are at {origin}: add that to oidc_issuers if it is to be asked").into(),
+        );
+    }
+    let set = fetch(place).await?;
+    let keys = set["keys"].as_array().ok_or("its jwks_uri answers no keys")?;
+    Ok(keys.iter().filter_map(signing_key).take(KEYS_MAX).collect())
+}
+
+/// A set may hold keys of other kinds and uses. With a published symmetric key everybody could sign.
+fn signing_key(key: &Value) -> Option<Key> {
+    let jwk: Jwk = serde_json::from_value(key.clone()).ok()?;
+    let key = DecodingKey::from_jwk(&jwk).ok()?;
+    let signs = matches!(jwk.common.public_key_use, None | Some(PublicKeyUse::Signature));
+    (signs && key.family() != AlgorithmFamily::Hmac).then_some((jwk.common.key_id, key))
+}
+
+async fn fetch(url: Url) -> Fetched<Value> {
+    let mut client = reqwest::Client::builder()
+        .redirect(reqwest::redirect::Policy::none())
+        .timeout(FETCH_PATIENCE);
+    if url.scheme() == "http" {
+        // Small systems have no certificates of authorities, and a proxy could change keys that come without TLS.
+        client = client.tls_certs_only([]).no_proxy();
+    }
+    let mut answer = client.build()?.get(url).send().await?;
+    if !answer.status().is_success() {
+        return Err(format!("{} answers {}", answer.url(), answer.status()).into());
+    }
+    let mut bytes = Vec::new();
+    while let Some(chunk) = answer.chunk().await? {
+        if bytes.len() + chunk.len() > DOCUMENT_BYTES_MAX {
+            return Err(format!("{} answers more than {DOCUMENT_BYTES_MAX} bytes", answer.url()).into());
+        }
+        bytes.extend_from_slice(&chunk);
+    }
+    Ok(serde_json::from_slice(&bytes)?)
+}

@@ -1,0 +1,219 @@
+//! Listings and their pages. A marker is the sort key at which the next page begins, in hexadecimal digits, so entries that
+//! come and go between pages shift no other.
+
+use super::arn::{Arn, arn};
+use super::call::Call;
+use super::error::Result;
+use super::parameters::must;
+use super::views::{self, element};
+use crate::api::s3::xml::XmlWriter;
+use crate::data::settings::BuiltinPolicy;
+use crate::error::Error;
+use bytes::Bytes;
+use ullage_model::cluster_time::WallTime;
+use ullage_model::ids::UserId;
+use ullage_model::namespace::identity::{
+    AccountId, Detail, Entity, EntityRow, IdentityAnswer, IdentityQuery, Kind, Link, Listing,
+    PAGE_ENTITIES_MAX, PolicyDetail, PolicyName,
+};
+
+/// Begins the sort keys of built-in policies; no name does, so they come behind the account's own.
+const BUILTIN: u8 = 0xff;
+
+/// What of an account is listed.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Listed {
+    Entities(Kind),
+    Policies,
+    Providers,
+    /// The empty list of this name.
+    NoneOf(&'static str),
+}
+
+/// Which page a request asks for.
+pub(super) struct Paging<'a> {
+    from: Bytes,
+    limit: usize,
+    pub(super) path_prefix: &'a str,
+}
+
+/// Entities, and where the next page begins.
+type Page = (Vec<Entity>, Option<Bytes>);
+
+impl<'a> Paging<'a> {
+    /// A page may be shorter than `MaxItems`, as at Amazon.
+    pub(super) fn of(call: &'a Call<'_>) -> Result<Self> {
+        let given = &call.parameters;
+        let from = hex::decode(given.text("Marker", 0..=1024)?.unwrap_or_default());
+        Ok(Self {
+            from: from
+                .map_err(|_| must("Marker", "be one that an answer gave"))?
+                .into(),
+            limit: given
+                .number("MaxItems", 1..=1000)?
+                .map_or(PAGE_ENTITIES_MAX, |it| PAGE_ENTITIES_MAX.min(it as usize)),
+            path_prefix: given.text("PathPrefix", 0..=512)?.unwrap_or("/"),
+        })
+    }
+
+    /// That page of the entities that `is_wanted`.
+    pub(super) async fn entities(
+        &self,
+        call: &Call<'_>,
+        listing: Listing,
+        is_wanted: &(dyn Fn(&Entity) -> bool + Sync),
+    ) -> Result<Page> {
+        let (mut found, mut from) = (Vec::new(), self.from.clone());
+        loop {
+            let query = IdentityQuery::List {
+                account: call.user.account(),
+                listing: listing.clone(),
+                path_prefix: self.path_prefix.to_owned(),
+                from,
+                limit: self.limit.saturating_sub(found.len()),
+            };
+            let IdentityAnswer::Page(page, next) = call.store.ask_identities(query).await? else {
+                return Err(Error::UnexpectedAnswer("a page of entities").into());
+            };
+            found.extend(page.into_iter().filter(is_wanted));
+            match next {
+                Some(next) if found.len() < self.limit => from = next,
+                next => return Ok((found, next)),
+            }
+        }
+    }
+}
+
+/// The answer with a page of a list that is at hand, each member with its sort key.
+pub(super) fn paged<T>(
+    call: &Call<'_>,
+    name: &str,
+    all: impl IntoIterator<Item = (String, T)>,
+    write: impl Fn(&mut XmlWriter, T),
+) -> Result<String> {
+    let paging = Paging::of(call)?;
+    let mut all: Vec<_> = all
+        .into_iter()
+        .filter(|(key, _)| key.as_bytes() >= &paging.from[..])
+        .collect();
+    all.sort_by(|(one, _), (other, _)| one.cmp(other));
+    let mut rest = all.into_iter();
+    Ok(call.answer(|xml| {
+        views::members(
+            xml,
+            name,
+            rest.by_ref().take(paging.limit).map(|(_, it)| it),
+            write,
+        );
+        views::marker(xml, rest.next().as_ref().map(|(key, _)| key.as_bytes()));
+    }))
+}
+
+pub(super) fn empty(call: &Call<'_>, name: &str) -> String {
+    call.answer(|xml| write_page(xml, name, &Page::default()))
+}
+
+pub(super) fn write_page(xml: &mut XmlWriter, name: &str, (entities, next): &Page) {
+    views::members(xml, name, entities, views::entity);
+    views::marker(xml, next.as_deref());
+}
+
+pub(super) async fn list(call: &Call<'_>, listed: Listed) -> Result<String> {
+    let paging = Paging::of(call)?;
+    let kind = match listed {
+        Listed::Entities(kind) => kind,
+        Listed::Policies => Kind::Policy,
+        Listed::Providers => Kind::Provider,
+        Listed::NoneOf(name) => return call.authorize("*", &call.facts()).map(|()| empty(call, name)),
+    };
+    let resource = Arn {
+        account: Some(call.user.account()),
+        kind,
+        path: paging.path_prefix,
+        name: "",
+    };
+    call.authorize(&resource.to_string(), &call.facts())?;
+    let page = match kind {
+        Kind::Policy => policies(call, &paging).await?,
+        _ => paging.entities(call, Listing::Kind(kind), &|_| true).await?,
+    };
+    Ok(call.answer(|xml| match kind {
+        // All of them fit a page.
+        Kind::Provider => views::members(xml, "OpenIDConnectProviderList", &page.0, |xml, it| {
+            xml.text("Arn", &arn(&it.row))
+        }),
+        Kind::Policy => write_page(xml, "Policies", &page),
+        _ => write_page(xml, &format!("{}s", element(kind)), &page),
+    }))
+}
+
+/// The link by which `PolicyUsageFilter` asks for users of a policy.
+pub(super) fn usage(call: &Call<'_>) -> Result<Option<fn(PolicyName) -> Link>> {
+    Ok(
+        match call
+            .parameters
+            .choice("PolicyUsageFilter", &["PermissionsPolicy", "PermissionsBoundary"])?
+        {
+            Some("PermissionsPolicy") => Some(Link::Attached),
+            Some(_) => Some(Link::Bounded),
+            None => None,
+        },
+    )
+}
+
+async fn policies(call: &Call<'_>, paging: &Paging<'_>) -> Result<Page> {
+    let scope = call.parameters.choice("Scope", &["All", "AWS", "Local"])?;
+    let (only_attached, usage) = (call.parameters.flag("OnlyAttached")?, usage(call)?);
+    let is_wanted = |it: &Entity| match usage.map(|link| link(it.row.policy_name())) {
+        Some(Link::Bounded(_)) => it.boundary_of > 0,
+        Some(_) => it.attached_to > 0,
+        None => !only_attached || it.attached_to > 0 || it.boundary_of > 0,
+    };
+    let (mut found, next) = match scope {
+        Some("AWS") => Page::default(),
+        _ => {
+            paging
+                .entities(call, Listing::Kind(Kind::Policy), &is_wanted)
+                .await?
+        }
+    };
+    if next.is_some() || scope == Some("Local") || !"/".starts_with(paging.path_prefix) {
+        return Ok((found, next));
+    }
+    for policy in BuiltinPolicy::ALL {
+        let key = Bytes::from([&[BUILTIN][..], policy.name.as_bytes()].concat());
+        if key < paging.from {
+            continue;
+        }
+        if found.len() >= paging.limit {
+            return Ok((found, Some(key)));
+        }
+        found.extend(Some(builtin(call, policy).await?).filter(is_wanted));
+    }
+    Ok((found, None))
+}
+
+/// A built-in policy as an entity, with its uses in the caller's account.
+pub(super) async fn builtin(call: &Call<'_>, policy: &BuiltinPolicy) -> Result<Entity> {
+    let name = PolicyName::Builtin(policy.name.to_owned());
+    // An id that stays from release to release.
+    let [high, middle, low, ..] = *blake3::hash(policy.name.as_bytes()).as_bytes();
+    let id = UserId(AccountId::NOBODY.root().0 | u64::from(u32::from_be_bytes([0, high, middle, low])));
+    let detail = Detail::Policy(PolicyDetail::new(policy.document(), WallTime(0)));
+    Ok(Entity {
+        attached_to: count(call, Link::Attached(name.clone())).await?,
+        boundary_of: count(call, Link::Bounded(name)).await?,
+        ..EntityRow::new(id, policy.name, WallTime(0), detail).into()
+    })
+}
+
+async fn count(call: &Call<'_>, link: Link) -> Result<u64> {
+    match call
+        .store
+        .ask_identities(IdentityQuery::Count(call.user.account(), link))
+        .await?
+    {
+        IdentityAnswer::Count(count) => Ok(count),
+        _ => Err(Error::UnexpectedAnswer("the uses of a policy").into()),
+    }
+}

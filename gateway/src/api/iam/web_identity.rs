@@ -1,0 +1,187 @@
+//! AssumeRoleWithWebIdentity: an ID token of OpenID Connect in place of a signature. Three must agree: the operator allows
+//! the issuer, the role's account has it as a provider for the token's audience, and the role trusts that provider.
+
+use super::arn::{Arn, arn};
+use super::call::{Request, with_each};
+use super::error::{IamError, Result};
+use super::parameters::must;
+use super::sts::{self, Candidate, SOURCE_IDENTITY};
+use crate::data::settings::Terms;
+use crate::policy::{Identity, Principal};
+use jsonwebtoken::Validation;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use ullage_model::namespace::identity::{Detail, EntityRow, Kind};
+
+/// Longest ID token (Amazon's STS API reference).
+const TOKEN_CHARACTERS_MAX: usize = 20_000;
+/// By how much an issuer's clock may be ahead of the gateway's.
+const CLOCK_SKEW_SECONDS: f64 = 60.0;
+
+/// What is used of an ID token.
+#[derive(Debug, Deserialize)]
+pub(super) struct Claims {
+    iss: String,
+    sub: String,
+    aud: Texts,
+    azp: Option<String>,
+    amr: Option<Texts>,
+    /// Seconds since 1970, which may have a fraction (RFC 7519).
+    exp: f64,
+    nbf: Option<f64>,
+    #[serde(default, rename = "https://aws.amazon.com/tags")]
+    tags: TagsClaim,
+    #[serde(rename = "https://aws.amazon.com/source_identity")]
+    source_identity: Option<String>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct TagsClaim {
+    principal_tags: BTreeMap<String, Texts>,
+    transitive_tag_keys: Vec<String>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(untagged)]
+enum Texts {
+    One(String),
+    Many(Vec<String>),
+}
+
+impl Texts {
+    fn all(&self) -> &[String] {
+        match self {
+            Self::One(text) => std::slice::from_ref(text),
+            Self::Many(texts) => texts,
+        }
+    }
+}
+
+pub(super) fn invalid_token(why: impl Into<String>) -> IamError {
+    IamError::bad("InvalidIdentityToken", why)
+}
+
+/// The claims of the request's token, if an allowed issuer signed it and it is in time.
+pub(super) async fn verify(request: &Request<'_>) -> Result<Claims> {
+    let token = request
+        .parameters
+        .text("WebIdentityToken", 4..=TOKEN_CHARACTERS_MAX)?;
+    // Files of tokens often end with a line end.
+    let token = token.ok_or_else(|| must("WebIdentityToken", "be given"))?.trim();
+    let unreadable = |error| invalid_token(format!("The ID token cannot be read: {error}"));
+    let header = jsonwebtoken::decode_header(token).map_err(unreadable)?;
+    let claims: Claims = jsonwebtoken::dangerous::insecure_decode_claims(token).map_err(unreadable)?;
+    let shared = request.shared;
+    let keys = shared
+        .issuers
+        .keys(&claims.iss, header.kid.as_deref(), shared.clock.monotonic())
+        .await?;
+    // Of the signature alone: the times are held against the gateway's clock, the audience against the provider's.
+    let mut validation = Validation::new(header.alg);
+    validation.required_spec_claims.clear();
+    (
+        validation.validate_exp,
+        validation.validate_nbf,
+        validation.validate_aud,
+    ) = (false, false, false);
+    let mut fitting = keys
+        .iter()
+        .filter(|key| key.family().algorithms().contains(&header.alg));
+    if !fitting.any(|key| jsonwebtoken::decode::<IgnoredAny>(token, key, &validation).is_ok()) {
+        return Err(invalid_token(
+            "The ID token is not signed by a key of its issuer.",
+        ));
+    }
+    let now = Duration::from_millis(request.now.0).as_secs_f64();
+    if claims.exp <= now {
+        return Err(IamError::bad(
+            "ExpiredTokenException",
+            "The ID token has expired: get a new one from its issuer.",
+        ));
+    }
+    if claims.nbf.is_some_and(|begin| begin > now + CLOCK_SKEW_SECONDS) {
+        return Err(invalid_token("The ID token is not valid yet."));
+    }
+    request
+        .web_subject
+        .get_or_init(|| format!("{} {}", claims.iss, claims.sub));
+    Ok(claims)
+}
+
+pub(super) async fn assume(request: &Request<'_>, claims: &Claims) -> Result<String> {
+    request.require_level().await?;
+    let name = claims.iss.split_once("://").map_or("", |(_, name)| name);
+    let named = Arn {
+        kind: Kind::Provider,
+        path: "/",
+        name,
+        ..sts::role_named(request)?
+    };
+    let found = request.entity_at(named).await?.map(|entity| entity.row);
+    let Some(
+        row @ EntityRow {
+            detail: Detail::Provider(provider),
+            ..
+        },
+    ) = &found
+    else {
+        return Err(invalid_token(format!(
+            "The role's account has no OpenID Connect provider for {}.",
+            claims.iss
+        )));
+    };
+    // As at Amazon, the authorized party stands for the audience.
+    let audience = claims
+        .azp
+        .iter()
+        .chain(claims.aud.all())
+        .find(|it| provider.client_ids.contains(*it));
+    let audience = audience
+        .ok_or_else(|| invalid_token("The token's audience is none of the provider's client ids."))?;
+    let provider = arn(row);
+    let mut terms = Terms {
+        transitive: claims.tags.transitive_tag_keys.clone(),
+        ..Terms::default()
+    };
+    for (key, values) in &claims.tags.principal_tags {
+        terms
+            .tags
+            .extend(values.all().iter().map(|value| (key.clone(), value.clone())));
+    }
+    terms.facts = vec![
+        ("aws:FederatedProvider".to_owned(), provider.clone()),
+        (format!("{name}:sub"), claims.sub.clone()),
+        (format!("{name}:aud"), audience.clone()),
+    ];
+    terms.facts.extend(
+        claims
+            .source_identity
+            .clone()
+            .map(|it| (SOURCE_IDENTITY.to_owned(), it)),
+    );
+    let principal = Principal::Federated(&provider);
+    let facts = with_each(request.facts_of(principal), "", &terms.facts)
+        .with_all(format!("{name}:oaud"), claims.aud.all().to_vec())
+        .with_all(
+            format!("{name}:amr"),
+            claims
+                .amr
+                .as_ref()
+                .map(|it| it.all().to_vec())
+                .unwrap_or_default(),
+        );
+    let candidate = Candidate {
+        principal,
+        identity: Identity::default(),
+        facts,
+    };
+    sts::assume(request, candidate, terms, &|xml| {
+        xml.text("SubjectFromWebIdentityToken", &claims.sub);
+        xml.text("Audience", audience);
+        xml.text("Provider", &provider);
+    })
+    .await
+}

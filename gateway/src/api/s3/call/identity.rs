@@ -1,0 +1,116 @@
+//! Who holds the credentials that a request names.
+
+use super::ROOT_NAME;
+use crate::api::context::{ApiContext, RootKeys};
+use crate::api::s3::call::authorize::Caller;
+use crate::api::s3::call::errors::s3_error;
+use crate::api::s3::error::{ErrorCode, Result};
+use crate::api::s3::{Credential, S3Error};
+use crate::data::settings::{Parent, User};
+use crate::data::store::Store;
+use crate::error::Error;
+use std::sync::Arc;
+use ullage_model::namespace::rows::ROOT_USER;
+use ullage_model::rejection::Rejection;
+
+/// Whoever holds an access key.
+#[derive(Debug)]
+pub(crate) enum Identity<'a> {
+    /// The holder of the gateway's root keys.
+    Root(&'a RootKeys),
+    /// A user.
+    User(Arc<User>),
+}
+
+impl Identity<'_> {
+    /// The secret that belongs to the access key.
+    pub(crate) fn secret(&self) -> &str {
+        match self {
+            Self::Root(keys) => &keys.secret_key,
+            Self::User(user) => &user.secret,
+        }
+    }
+
+    /// Name for people.
+    pub(crate) fn name(&self) -> &str {
+        match self {
+            Self::Root(_) => ROOT_NAME,
+            Self::User(user) => &user.row.name,
+        }
+    }
+
+    /// Who asks, once the signature has held.
+    pub(crate) fn caller(&self) -> Caller {
+        match self {
+            Self::Root(_) => Caller::root(),
+            Self::User(user) => Caller::user(user),
+        }
+    }
+}
+
+/// Who holds the access key of a credential, lasting or with its session token.
+///
+/// # Errors
+/// InvalidAccessKeyId when nobody does, or not any more; InvalidToken; ExpiredToken.
+pub(crate) async fn identify_signer<'a>(
+    shared: &'a ApiContext,
+    store: &Store,
+    credential: &Credential,
+) -> Result<Identity<'a>> {
+    let (access_key, root) = (credential.access_key(), &shared.root);
+    let Some(text) = credential.session_token() else {
+        return identify(shared, store, access_key).await;
+    };
+    let token = store
+        .open_session_token(access_key, text)
+        .ok_or(ErrorCode::InvalidToken)?;
+    if token.expires <= shared.clock.wall() {
+        return Err(ErrorCode::ExpiredToken.into());
+    }
+    if let Some(parent) = &token.terms.parent
+        && parent.user == ROOT_USER
+        && *parent != Parent::new(ROOT_USER, &root.access_key, &root.secret_key)
+    {
+        return Err(unknown(Rejection::NoSuchAccessKey.into(), access_key));
+    }
+    let found = store.directory().token_holder(access_key, token).await;
+    found
+        .map(Identity::User)
+        .map_err(|error| unknown(error, access_key))
+}
+
+/// Who holds a lasting access key.
+///
+/// # Errors
+/// InvalidAccessKeyId when nobody does.
+pub(crate) async fn identify<'a>(
+    shared: &'a ApiContext,
+    store: &Store,
+    access_key: &str,
+) -> Result<Identity<'a>> {
+    if access_key == shared.root.access_key {
+        return Ok(Identity::Root(&shared.root));
+    }
+    let found = store.user(access_key).await;
+    found
+        .map(Identity::User)
+        .map_err(|error| unknown(error, access_key))
+}
+
+/// A caller whose signature has held, as it is now. A request that began in time may outlast its session token.
+///
+/// # Errors
+/// InvalidAccessKeyId when its key, its user or its role is gone.
+pub(crate) async fn user_now(store: &Store, user: &User) -> Result<Arc<User>> {
+    let found = store.directory().user_now(user).await;
+    found.map_err(|error| unknown(error, &user.access_key))
+}
+
+fn unknown(error: Error, access_key: &str) -> S3Error {
+    match error {
+        Error::Rejected(Rejection::NoSuchAccessKey) => {
+            S3Error::from(ErrorCode::InvalidAccessKeyId).with("AWSAccessKeyId", access_key)
+        }
+        error => s3_error(error),
+    }
+}

@@ -1,0 +1,230 @@
+//! Whoever signs with an access key, with all policies that apply, read once.
+
+use super::{BuiltinPolicy, Parent, Readable, SessionKind, Terms, Token};
+use crate::policy::{Identity, Policy, PolicyKind, Principal};
+use crate::time::UnixMs;
+use std::fmt;
+use std::sync::Arc;
+use ullage_model::command::Actor;
+use ullage_model::namespace::identity::{AccountId, EntityRow, Kind, PolicyText, Rights};
+use ullage_model::namespace::rows::{UserPolicy, UserRow};
+use zeroize::Zeroizing;
+
+/// A user or an account's root as known by one of its access keys, or the holder of temporary credentials.
+pub struct User {
+    /// Its row, or that of its role. The name in it is the one that operators use.
+    pub row: UserRow,
+    /// The access key.
+    pub access_key: String,
+    /// The secret that belongs to it.
+    pub secret: Zeroizing<String>,
+    pub(super) token: Option<Token>,
+    /// Of all its policies as they are stored.
+    pub(super) document_bytes: usize,
+    /// With the session's tags among its own.
+    entity: EntityRow,
+    account_name: String,
+    unique_id: String,
+    policies: Vec<Arc<Policy>>,
+    boundary: Option<Arc<Policy>>,
+    session: Option<Vec<Arc<Policy>>>,
+}
+
+impl fmt::Debug for User {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "User({})", self.row.user)
+    }
+}
+
+impl User {
+    /// The holder of a lasting key.
+    pub(crate) fn new(rights: Rights, access_key: &str, secret: Zeroizing<String>) -> Self {
+        let mut user = Self {
+            unique_id: unique_id(&rights.entity),
+            row: rights.user,
+            access_key: access_key.to_owned(),
+            secret,
+            token: None,
+            document_bytes: 0,
+            entity: rights.entity,
+            account_name: rights.account_name,
+            policies: Vec::new(),
+            boundary: None,
+            session: None,
+        };
+        user.policies = rights.policies.iter().map(|text| user.read(text)).collect();
+        user.boundary = rights.boundary.map(|text| user.read(&text));
+        let by_operator = match user.row.policy.clone() {
+            UserPolicy::ReadWrite => Some(Arc::new(Policy::read_write().clone())),
+            UserPolicy::ReadOnly => Some(Arc::new(Policy::read_only().clone())),
+            UserPolicy::None => None,
+            UserPolicy::Document(text) => Some(user.parse(&text, PolicyKind::User)),
+        };
+        user.policies.extend(by_operator);
+        user
+    }
+
+    /// The holder of temporary credentials.
+    pub(super) fn of_token(mut rights: Rights, access_key: &str, token: Token) -> Self {
+        let terms = &token.terms;
+        let is_federated = matches!(terms.kind, SessionKind::Federated(_));
+        if is_federated && rights.entity.is_root() {
+            // A federated user is no root, and gets a part of what the root may.
+            rights
+                .policies
+                .push(PolicyText::Builtin(BuiltinPolicy::ADMINISTRATOR.to_owned()));
+        }
+        let mut limits = std::mem::take(&mut rights.session);
+        limits.extend(terms.policy.clone().map(PolicyText::Document));
+        let mut user = Self::new(rights, access_key, token.secret.clone().into());
+        if is_federated || !limits.is_empty() {
+            user.session = Some(limits.iter().map(|text| user.read(text)).collect());
+        }
+        match &terms.kind {
+            SessionKind::Own => {}
+            SessionKind::Role(name) => user.unique_id = format!("{}:{name}", user.unique_id),
+            SessionKind::Federated(name) => user.unique_id = format!("{}:{name}", user.account()),
+        }
+        let tags = &mut user.entity.tags;
+        tags.retain(|(key, _)| {
+            !terms
+                .tags
+                .iter()
+                .any(|(other, _)| other.eq_ignore_ascii_case(key))
+        });
+        tags.extend_from_slice(&terms.tags);
+        user.token = Some(token);
+        user
+    }
+
+    /// What commands name.
+    #[must_use]
+    pub fn actor(&self) -> Actor {
+        Actor {
+            user: self.row.user,
+            settings_version: self.row.settings_version,
+        }
+    }
+
+    /// The account in which it acts.
+    #[must_use]
+    pub fn account(&self) -> AccountId {
+        self.entity.account()
+    }
+
+    /// The name of that.
+    #[must_use]
+    pub fn account_name(&self) -> &str {
+        &self.account_name
+    }
+
+    /// Its `aws:userid`.
+    #[must_use]
+    pub fn unique_id(&self) -> &str {
+        &self.unique_id
+    }
+
+    /// What policies know it as. Temporary credentials of the cluster's root are the first account's root, and no more.
+    #[must_use]
+    pub fn principal(&self) -> Principal<'_> {
+        let (account, id) = (self.account(), self.unique_id());
+        let (path, own) = (self.entity.path.as_str(), self.entity.name.as_str());
+        match self.terms().map(|terms| &terms.kind) {
+            Some(SessionKind::Role(name)) => Principal::Session {
+                account,
+                path,
+                role: own,
+                name,
+                id,
+            },
+            Some(SessionKind::Federated(name)) => Principal::FederatedUser { account, name, id },
+            Some(SessionKind::Own) | None if self.entity.is_root() => Principal::AccountRoot { account },
+            Some(SessionKind::Own) | None => Principal::User {
+                account,
+                path,
+                name: own,
+                id,
+            },
+        }
+    }
+
+    /// The policies that come with it.
+    #[must_use]
+    pub fn identity(&self) -> Identity<'_> {
+        Identity {
+            policies: &self.policies,
+            boundary: self.boundary.as_deref(),
+            session: self.session.as_deref(),
+        }
+    }
+
+    /// Its `aws:PrincipalTag/…`.
+    #[must_use]
+    pub fn tags(&self) -> &[(String, String)] {
+        &self.entity.tags
+    }
+
+    /// When its credentials were made, if they are temporary.
+    #[must_use]
+    pub fn token_issued(&self) -> Option<UnixMs> {
+        self.token.as_ref().map(|token| UnixMs(token.issued.0))
+    }
+
+    /// The terms of its session, if its credentials are temporary.
+    #[must_use]
+    pub fn terms(&self) -> Option<&Terms> {
+        self.token.as_ref().map(|token| &token.terms)
+    }
+
+    /// What its session says of a condition key, in any case.
+    #[must_use]
+    pub fn session_fact(&self, key: &str) -> Option<&str> {
+        let (_, value) = self
+            .terms()?
+            .facts
+            .iter()
+            .find(|(name, _)| name.eq_ignore_ascii_case(key))?;
+        Some(value)
+    }
+
+    /// The lasting key that it signs with, or that its session goes back to.
+    #[must_use]
+    pub fn parent(&self) -> Option<Parent> {
+        match self.terms() {
+            Some(terms) => terms.parent.clone(),
+            None => Some(Parent::new(self.row.user, &self.access_key, &self.secret)),
+        }
+    }
+
+    /// A policy that is gone, or that only a later release brings, may have denied anything.
+    fn read(&mut self, text: &PolicyText) -> Arc<Policy> {
+        let builtin = match text {
+            PolicyText::Document(text) => return self.parse(text, PolicyKind::Identity),
+            PolicyText::Builtin(name) => BuiltinPolicy::named(name),
+            PolicyText::Gone => None,
+        };
+        match builtin {
+            Some(builtin) => self.parse(&builtin.document(), PolicyKind::Identity),
+            None => Arc::new(Policy::deny_everything().clone()),
+        }
+    }
+
+    fn parse(&mut self, text: &str, kind: PolicyKind<'_>) -> Arc<Policy> {
+        self.document_bytes += text.len();
+        Arc::new(Readable::new(text, kind, &self.row.name).policy().clone())
+    }
+}
+
+/// The id that IAM shows of an entity: of a root its account's number, of a user its canonical id, of others one with
+/// Amazon's prefix for the kind.
+#[must_use]
+pub fn unique_id(entity: &EntityRow) -> String {
+    let id = entity.id.0;
+    match entity.kind() {
+        Kind::User if entity.is_root() => entity.account().to_string(),
+        Kind::User | Kind::Provider => format!("{id:064x}"),
+        Kind::Role => format!("AROA{id:017X}"),
+        Kind::Group => format!("AGPA{id:017X}"),
+        Kind::Policy => format!("ANPA{id:017X}"),
+    }
+}

@@ -1,0 +1,190 @@
+//! What operators do with accounts.
+
+use super::{
+    AccountId, AccountRow, Change, EntityRow, IdentityProblem, IdentityReply, NewKey, ROOT_NAME, change,
+    entities, keys, quota,
+};
+use crate::namespace::rows::{ROOT_USER, UserPolicy};
+use crate::namespace::{bounds, keys as bucket_keys, user};
+use crate::rejection::Rejection;
+use crate::step::{ReadRows, Step, Stop};
+use crate::store::{Column, Direction, KeyRange, Read, StoreError};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use std::ops::ControlFlow;
+
+/// How an account is named.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AccountName {
+    /// By its number.
+    Id(AccountId),
+    /// By its address, in any case.
+    Email(String),
+    /// By its name, in any case.
+    Name(String),
+}
+
+impl AccountName {
+    /// Whether it names the first account, which is always there.
+    #[must_use]
+    pub fn is_first(&self) -> bool {
+        match self {
+            Self::Id(account) => *account == AccountId::FIRST,
+            Self::Email(_) => false,
+            Self::Name(name) => name.eq_ignore_ascii_case(ROOT_NAME),
+        }
+    }
+}
+
+/// The account that is named so.
+///
+/// # Errors
+/// When the store fails.
+pub fn account(rows: &impl Read, name: &AccountName) -> Result<Option<AccountRow>, StoreError> {
+    let root = match name {
+        _ if name.is_first() => return Ok(Some(AccountRow::first())),
+        AccountName::Id(account) => Some(account.root()),
+        AccountName::Email(email) => entities::indexed(rows, &keys::account_by_email(email))?,
+        AccountName::Name(name) => entities::indexed(rows, &keys::account_by_name(name))?,
+    };
+    root.map_or(Ok(None), |root| {
+        rows.row(Column::Users, &keys::account(AccountId::of(root)))
+    })
+}
+
+/// All accounts, by number.
+pub(super) fn all(rows: &impl Read) -> Result<Vec<AccountRow>, StoreError> {
+    let later = rows.rows::<AccountRow>(
+        Column::Users,
+        &KeyRange::prefix(keys::ACCOUNTS),
+        quota::ACCOUNTS_MAX,
+    )?;
+    Ok(std::iter::once(AccountRow::first())
+        .chain(later.into_iter().map(|(_, row)| row))
+        .collect())
+}
+
+pub(super) fn create<R: Read>(
+    step: &mut Step<'_, R>,
+    name: &str,
+    email: Option<&str>,
+    key: &NewKey,
+) -> Result<IdentityReply, Stop> {
+    bounds::check_name("name of an account", name)?;
+    if account(step, &AccountName::Name(name.to_owned()))?.is_some() {
+        return Err(IdentityProblem::Exists(format!("account {name}")).into());
+    }
+    if let Some(email) = email {
+        bounds::check_name("mail address", email)?;
+        if account(step, &AccountName::Email(email.to_owned()))?.is_some() {
+            return Err(IdentityProblem::Exists(format!("account with the address {email}")).into());
+        }
+    }
+    quota::at_most(all(step)?.len() + 1, quota::ACCOUNTS_MAX, "accounts")?;
+    let last = AccountId::of(entities::indexed(step, keys::LAST_ACCOUNT)?.unwrap_or(ROOT_USER));
+    let row = AccountRow {
+        account: AccountId(last.0 + 1),
+        name: name.to_owned(),
+        email: email.map(str::to_owned),
+        created: key.now,
+    };
+    if row.account >= AccountId::NOBODY {
+        return Err(IdentityProblem::Quota("account numbers".to_owned(), last.0).into());
+    }
+    let root = EntityRow {
+        created: key.now,
+        ..EntityRow::bare_user(row.account.root(), ROOT_NAME)
+    };
+    for entry in entries(&row).chain([Bytes::from_static(keys::LAST_ACCOUNT)]) {
+        step.put_bytes(Column::Users, entry, keys::value(root.id));
+    }
+    step.put(Column::Users, keys::account(row.account), &row);
+    change::apply(step, &root, &Change::AddKey(key.clone()))?;
+    Ok(IdentityReply::Made(root.id))
+}
+
+/// Entities go in the order of their kinds, so that none that is left names one that is gone.
+pub(super) fn delete<R: Read>(step: &mut Step<'_, R>, account: AccountId) -> Result<IdentityReply, Stop> {
+    let row = later_account(step, account)?;
+    if has_buckets(step, account)? {
+        return Err(IdentityProblem::InUse("delete the account's buckets".to_owned()).into());
+    }
+    let mut ids = entities::ids(step, &keys::of_account(account))?;
+    ids.push(account.root());
+    for id in ids.iter().take(quota::ENTITIES_PER_STEP) {
+        let entity = entities::named_by_row(step, *id)?;
+        entities::erase(step, &entity);
+    }
+    if ids.len() > quota::ENTITIES_PER_STEP {
+        return Ok(IdentityReply::More);
+    }
+    for key in entries(&row).chain([keys::account(account)]) {
+        step.delete(Column::Users, key);
+    }
+    Ok(IdentityReply::Done)
+}
+
+pub(super) fn replace_root_key<R: Read>(
+    step: &mut Step<'_, R>,
+    account: AccountId,
+    key: &NewKey,
+) -> Result<IdentityReply, Stop> {
+    later_account(step, account)?;
+    let before = entities::named_by_row(step, account.root())?;
+    for (access_key, _) in before.keys() {
+        user::delete_access_key(step, access_key)?;
+    }
+    let root = entities::named_by_row(step, account.root())?;
+    change::apply(step, &root, &Change::AddKey(key.clone()))
+}
+
+pub(super) fn create_user<R: Read>(
+    step: &mut Step<'_, R>,
+    account: AccountId,
+    name: &str,
+    policy: &UserPolicy,
+    key: &NewKey,
+) -> Result<IdentityReply, Stop> {
+    let new = EntityRow {
+        created: key.now,
+        ..EntityRow::bare_user(account.root(), name)
+    };
+    let row = entities::create(step, account, &new)?;
+    user::set_policy(step, row.id, policy)?;
+    change::apply(step, &row, &Change::AddKey(key.clone()))?;
+    Ok(IdentityReply::Made(row.id))
+}
+
+/// An account that is not the first.
+fn later_account(rows: &impl Read, account: AccountId) -> Result<AccountRow, Stop> {
+    if account == AccountId::FIRST {
+        let why = "the first account stays, and its root keys are a setting of the gateways";
+        return Err(Rejection::Invalid(why.to_owned()).into());
+    }
+    let row = rows.row(Column::Users, &keys::account(account))?;
+    row.ok_or_else(|| IdentityProblem::Missing(format!("account {account}")).into())
+}
+
+fn entries(row: &AccountRow) -> impl Iterator<Item = Bytes> {
+    std::iter::once(keys::account_by_name(&row.name)).chain(row.email.as_deref().map(keys::account_by_email))
+}
+
+/// Whoever made a bucket that is still there has a row that counts them, with its id at the end of the key.
+fn has_buckets(rows: &impl Read, account: AccountId) -> Result<bool, StoreError> {
+    let sample = bucket_keys::bucket_count(ROOT_USER);
+    let prefix = &sample[..sample.len() - size_of::<u64>()];
+    let mut creators = Vec::new();
+    rows.scan(
+        Column::Buckets,
+        &KeyRange::prefix(prefix),
+        Direction::Forward,
+        &mut |key, _| {
+            creators.push(keys::id(&key[prefix.len()..]).map(AccountId::of));
+            ControlFlow::Continue(())
+        },
+    )?;
+    Ok(creators
+        .into_iter()
+        .collect::<Result<Vec<_>, _>>()?
+        .contains(&account))
+}

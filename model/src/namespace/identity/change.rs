@@ -1,0 +1,285 @@
+//! What can be done to an entity that is there.
+
+use super::{
+    Detail, EntityRow, IdentityProblem, IdentityReply, KeyState, Kind, NewKey, PolicyName, PolicyVersion,
+    entities, keys,
+};
+use crate::ids::UserId;
+use crate::namespace::rows::{AccessKeyRow, UserPolicy};
+use crate::namespace::{bounds, keys as user_keys, user};
+use crate::rejection::Rejection;
+use crate::step::{Step, Stop};
+use crate::store::{Column, Read, StoreError};
+use serde::{Deserialize, Serialize};
+
+/// The name under which the policy in a `UserRow` stands among that user's inline policies. IAM can read and delete it.
+pub const OPERATOR_POLICY: &str = "ullage-user-policy";
+
+/// A change of one entity.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Change {
+    /// Deletes it, if it holds nothing and nothing names it.
+    Delete,
+    /// Gives a user or a group another name and path.
+    Rename {
+        /// The name.
+        name: String,
+        /// The path.
+        path: String,
+    },
+    /// Adds tags, in place of those with the same keys.
+    Tag(Vec<(String, String)>),
+    /// Removes the tags with these keys.
+    Untag(Vec<String>),
+    /// Sets an inline policy.
+    PutInline {
+        /// Its name.
+        name: String,
+        /// What it says.
+        document: String,
+    },
+    /// Deletes the inline policy of this name.
+    DeleteInline(String),
+    /// Attaches a managed policy.
+    Attach(PolicyName),
+    /// Detaches one.
+    Detach(PolicyName),
+    /// Sets or deletes the permissions boundary.
+    SetBoundary(Option<PolicyName>),
+    /// Makes a user a member of this group.
+    Join(UserId),
+    /// Ends that.
+    Leave(UserId),
+    /// Gives a user an access key.
+    AddKey(NewKey),
+    /// Says whether an access key signs.
+    SetKeyActive(String, bool),
+    /// Deletes an access key.
+    DeleteKey(String),
+    /// Replaces a role's trust policy.
+    SetTrust(String),
+    /// Changes of a role what is given.
+    UpdateRole {
+        /// For people.
+        description: Option<String>,
+        /// Its longest session.
+        session_seconds_max: Option<u32>,
+    },
+    /// Adds a version to a managed policy.
+    AddVersion {
+        /// The version.
+        version: PolicyVersion,
+        /// Whether it counts from now on.
+        as_default: bool,
+    },
+    /// Says which version counts.
+    SetDefaultVersion(u32),
+    /// Deletes a version that does not.
+    DeleteVersion(u32),
+    /// Adds an audience to a provider.
+    AddClientId(String),
+    /// Removes one.
+    RemoveClientId(String),
+    /// Replaces a provider's thumbprints.
+    SetThumbprints(Vec<String>),
+}
+
+pub(super) fn apply<R: Read>(
+    step: &mut Step<'_, R>,
+    before: &EntityRow,
+    change: &Change,
+) -> Result<IdentityReply, Stop> {
+    let of_keys = matches!(
+        change,
+        Change::AddKey(_) | Change::SetKeyActive(..) | Change::DeleteKey(_)
+    );
+    if before.is_root() && !of_keys {
+        return Err(Rejection::Invalid("of a root user only the keys can change".to_owned()).into());
+    }
+    let mut row = before.clone();
+    let mut reply = IdentityReply::Done;
+    match change {
+        Change::Delete => {
+            check_unused(step, before)?;
+            entities::erase(step, before);
+            return Ok(reply);
+        }
+        Change::Rename { name, path } if matches!(row.kind(), Kind::User | Kind::Group) => {
+            row.name.clone_from(name);
+            row.path.clone_from(path);
+        }
+        Change::Tag(tags) => {
+            row.tags
+                .retain(|(key, _)| !tags.iter().any(|(new, _)| new.eq_ignore_ascii_case(key)));
+            row.tags.extend_from_slice(tags);
+        }
+        Change::Untag(gone) => row
+            .tags
+            .retain(|(key, _)| !gone.iter().any(|it| it.eq_ignore_ascii_case(key))),
+        Change::PutInline { name, .. } if name == OPERATOR_POLICY => {
+            return Err(
+                Rejection::Invalid(format!("{name} is set by `ullage admin user policy` alone")).into(),
+            );
+        }
+        Change::PutInline { name, document } => {
+            row.inline.insert(name.clone(), document.clone());
+        }
+        Change::DeleteInline(name)
+            if name == OPERATOR_POLICY && operator_policy(step, before)? != UserPolicy::None =>
+        {
+            user::set_policy(step, row.id, &UserPolicy::None)?;
+        }
+        Change::DeleteInline(name) => {
+            row.inline
+                .remove(name)
+                .ok_or_else(|| missing("inline policy", name))?;
+        }
+        Change::Attach(name) => {
+            row.attached.insert(name.clone());
+        }
+        Change::Detach(name) => {
+            row.attached
+                .take(name)
+                .ok_or_else(|| missing("attached policy", name.name()))?;
+        }
+        Change::SetBoundary(name) => row.boundary.clone_from(name),
+        _ => reply = apply_by_kind(step, &mut row, change)?,
+    }
+    if (&row.name, &row.path, &row.tags, &row.boundary)
+        != (&before.name, &before.path, &before.tags, &before.boundary)
+    {
+        row.revision += 1;
+    }
+    entities::save(step, Some(before), &row)?;
+    Ok(reply)
+}
+
+fn apply_by_kind<R: Read>(
+    step: &mut Step<'_, R>,
+    row: &mut EntityRow,
+    change: &Change,
+) -> Result<IdentityReply, Stop> {
+    let (account, kind) = (row.account(), row.kind());
+    match (&mut row.detail, change) {
+        (Detail::User(user), Change::Join(group)) => {
+            let found = entities::outline(step, *group)?;
+            if !found.is_some_and(|it| it.kind() == Kind::Group && it.account() == account) {
+                return Err(IdentityProblem::Missing("group".to_owned()).into());
+            }
+            user.groups.insert(*group);
+        }
+        (Detail::User(user), Change::Leave(group)) => {
+            user.groups.remove(group);
+        }
+        (Detail::User(user), Change::AddKey(key)) => {
+            user.keys
+                .insert(key.access_key.clone(), put_key(step, row.id, key)?);
+        }
+        (Detail::User(user), Change::SetKeyActive(key, is_active)) => {
+            user.keys
+                .get_mut(key)
+                .ok_or_else(|| missing("access key", key))?
+                .is_active = *is_active;
+        }
+        (Detail::User(user), Change::DeleteKey(key)) => {
+            user.keys.remove(key).ok_or_else(|| missing("access key", key))?;
+            step.delete(Column::Users, user_keys::access_key(key));
+        }
+        (Detail::Role(role), Change::SetTrust(trust)) => role.trust.clone_from(trust),
+        (
+            Detail::Role(role),
+            Change::UpdateRole {
+                description,
+                session_seconds_max,
+            },
+        ) => {
+            role.session_seconds_max = session_seconds_max.unwrap_or(role.session_seconds_max);
+            if let Some(description) = description {
+                row.description.clone_from(description);
+            }
+        }
+        (Detail::Policy(policy), Change::AddVersion { version, as_default }) => {
+            let used_up = || IdentityProblem::Quota("version numbers".to_owned(), u32::MAX.into());
+            policy.last = policy.last.checked_add(1).ok_or_else(used_up)?;
+            policy.versions.insert(policy.last, version.clone());
+            if *as_default {
+                policy.default = policy.last;
+            }
+            return Ok(IdentityReply::Version(policy.last));
+        }
+        (Detail::Policy(policy), Change::SetDefaultVersion(number)) => policy.default = *number,
+        (Detail::Policy(policy), Change::DeleteVersion(number)) => {
+            if policy.default == *number {
+                return Err(IdentityProblem::InUse("make another version the default".to_owned()).into());
+            }
+            policy
+                .versions
+                .remove(number)
+                .ok_or_else(|| missing("policy version", &format!("v{number}")))?;
+        }
+        (Detail::Provider(provider), Change::AddClientId(id)) => {
+            provider.client_ids.insert(id.clone());
+        }
+        (Detail::Provider(provider), Change::RemoveClientId(id)) => {
+            provider.client_ids.remove(id);
+        }
+        (Detail::Provider(provider), Change::SetThumbprints(all)) => provider.thumbprints.clone_from(all),
+        _ => return Err(Rejection::Invalid(format!("this is no change of a {kind}")).into()),
+    }
+    Ok(IdentityReply::Done)
+}
+
+fn put_key<R: Read>(step: &mut Step<'_, R>, user: UserId, new: &NewKey) -> Result<KeyState, Stop> {
+    bounds::check_name("access key", &new.access_key)?;
+    bounds::check_wrapped_key(&new.sealed_secret)?;
+    let key = user_keys::access_key(&new.access_key);
+    if step.get(Column::Users, &key)?.is_some() {
+        return Err(IdentityProblem::Exists(format!("access key {}", new.access_key)).into());
+    }
+    step.put(
+        Column::Users,
+        key,
+        &AccessKeyRow {
+            user,
+            sealed_secret: new.sealed_secret.clone(),
+        },
+    );
+    Ok(KeyState {
+        is_active: true,
+        created: new.now,
+    })
+}
+
+/// What an operator has allowed it, if it is a user.
+pub(super) fn operator_policy(rows: &impl Read, row: &EntityRow) -> Result<UserPolicy, StoreError> {
+    match row.kind() {
+        Kind::User => Ok(user::by_id(rows, row.id)?.policy),
+        _ => Ok(UserPolicy::None),
+    }
+}
+
+fn check_unused(rows: &impl Read, row: &EntityRow) -> Result<(), Stop> {
+    let is_named = match entities::link_to(row) {
+        Some(link) => !entities::ids(rows, &keys::linked(row.account(), &link))?.is_empty(),
+        None => false,
+    };
+    let has_inline = !row.inline.is_empty() || operator_policy(rows, row)? != UserPolicy::None;
+    let has_versions = matches!(&row.detail, Detail::Policy(policy) if policy.versions.len() > 1);
+    let obstacles = [
+        (row.keys().next().is_some(), "delete its access keys"),
+        (row.groups().next().is_some(), "remove it from its groups"),
+        (has_inline, "delete its inline policies"),
+        (!row.attached.is_empty(), "detach its policies"),
+        (is_named && row.kind() == Kind::Group, "remove its users"),
+        (is_named, "detach it from all users, groups and roles"),
+        (has_versions, "delete its other versions"),
+    ];
+    match obstacles.into_iter().find(|(is_there, _)| *is_there) {
+        Some((_, remedy)) => Err(IdentityProblem::InUse(remedy.to_owned()).into()),
+        None => Ok(()),
+    }
+}
+
+fn missing(what: &str, name: &str) -> IdentityProblem {
+    IdentityProblem::Missing(format!("{what} {name}"))
+}

@@ -1,0 +1,257 @@
+//! Reading and writing entities, with their index entries, their access keys and the versions of those who act.
+
+use super::{
+    AccountId, Detail, EntityRow, IdentityProblem, KeyState, Kind, Link, PolicyName, ROOT_NAME, keys, quota,
+};
+use crate::cluster_time::WallTime;
+use crate::fat::cluster;
+use crate::ids::UserId;
+use crate::namespace::keys as user_keys;
+use crate::namespace::rows::{AccessKeyRow, UserPolicy, UserRow};
+use crate::rejection::Rejection;
+use crate::step::{ReadRows, Step, Stop};
+use crate::store::{Column, Direction, KeyRange, Read, StoreError};
+use bytes::Bytes;
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+
+/// The entity of this name, in any case; a user that IAM has never changed only as it is written. Never a root user.
+///
+/// # Errors
+/// When the store fails.
+pub fn find(
+    rows: &impl Read,
+    account: AccountId,
+    kind: Kind,
+    name: &str,
+) -> Result<Option<UserId>, StoreError> {
+    if name.contains('\0') {
+        return Ok(None);
+    }
+    if kind == Kind::User {
+        let exact = indexed(rows, &user_keys::user_by_name(&keys::qualified(account, name)))?;
+        if exact.is_some_and(|id| AccountId::of(id) == account) {
+            return Ok(exact);
+        }
+    }
+    Ok(ids(rows, &keys::named(account, kind, name))?.first().copied())
+}
+
+/// Whether there is more to know of a user than its `UserRow` says.
+pub(in crate::namespace) fn is_managed(rows: &impl Read, user: UserId) -> Result<bool, StoreError> {
+    Ok(rows.get(Column::Users, &keys::entity(user))?.is_some())
+}
+
+/// An operator has deleted an access key.
+pub(in crate::namespace) fn forget_key<R: Read>(
+    step: &mut Step<'_, R>,
+    user: UserId,
+    access_key: &str,
+) -> Result<(), StoreError> {
+    if let Some(mut row) = step.row::<EntityRow>(Column::Users, &keys::entity(user))?
+        && let Detail::User(detail) = &mut row.detail
+    {
+        detail.keys.remove(access_key);
+        step.put(Column::Users, keys::entity(user), &row);
+    }
+    Ok(())
+}
+
+/// Where an index entry leads.
+pub(super) fn indexed(rows: &impl Read, key: &[u8]) -> Result<Option<UserId>, StoreError> {
+    rows.get(Column::Users, key)?
+        .map(|value| keys::id(&value))
+        .transpose()
+}
+
+/// Where the index entries with this prefix lead; bounded by the quotas of an account.
+pub(super) fn ids(rows: &impl Read, prefix: &[u8]) -> Result<Vec<UserId>, StoreError> {
+    let mut found = Vec::new();
+    rows.scan(
+        Column::Users,
+        &KeyRange::prefix(prefix),
+        Direction::Forward,
+        &mut |_, value| {
+            found.push(keys::id(value));
+            ControlFlow::Continue(())
+        },
+    )?;
+    found.into_iter().collect()
+}
+
+/// An entity; a user that has no row of its own without its keys.
+pub(super) fn outline(rows: &impl Read, id: UserId) -> Result<Option<EntityRow>, StoreError> {
+    if let Some(row) = rows.row(Column::Users, &keys::entity(id))? {
+        return Ok(Some(row));
+    }
+    let user: Option<UserRow> = rows.row(Column::Users, &user_keys::user(id))?;
+    Ok(user.map(|user| EntityRow::bare_user(id, &user.name)))
+}
+
+/// As [`outline`], of one that another row names.
+pub(super) fn named_by_row(rows: &impl Read, id: UserId) -> Result<EntityRow, StoreError> {
+    outline(rows, id)?
+        .ok_or_else(|| StoreError::Inconsistent(format!("a row names {id}, which is not there")))
+}
+
+/// An entity, whole. The key of a user that has no row of its own is looked for among all keys.
+pub(super) fn load(rows: &impl Read, id: UserId) -> Result<Option<EntityRow>, StoreError> {
+    let mut found = outline(rows, id)?;
+    if let Some(Detail::User(user)) = found.as_mut().map(|row| &mut row.detail)
+        && !is_managed(rows, id)?
+    {
+        let prefix = user_keys::access_key("");
+        let all = rows.rows::<AccessKeyRow>(Column::Users, &KeyRange::prefix(&prefix), usize::MAX)?;
+        for (key, _) in all.iter().filter(|(_, row)| row.user == id) {
+            let state = KeyState {
+                is_active: true,
+                created: WallTime(0),
+            };
+            user.keys
+                .insert(String::from_utf8_lossy(&key[prefix.len()..]).into_owned(), state);
+        }
+    }
+    Ok(found)
+}
+
+/// The account's own managed policy of exactly this name and path.
+pub(super) fn policy(
+    rows: &impl Read,
+    account: AccountId,
+    name: &PolicyName,
+) -> Result<Option<EntityRow>, StoreError> {
+    let found = find(rows, account, Kind::Policy, name.name())?;
+    let row = found.map(|id| named_by_row(rows, id)).transpose()?;
+    Ok(row.filter(|row| row.policy_name() == *name))
+}
+
+/// Key of the `UserRow` of an entity that acts.
+pub(super) fn actor_key(row: &EntityRow) -> Option<Bytes> {
+    match row.kind() {
+        Kind::User => Some(user_keys::user(row.id)),
+        Kind::Role => Some(keys::role(row.id)),
+        Kind::Group | Kind::Policy | Kind::Provider => None,
+    }
+}
+
+/// The link that others have to a group or a managed policy.
+pub(super) fn link_to(row: &EntityRow) -> Option<Link> {
+    match row.kind() {
+        Kind::Group => Some(Link::Member(row.id)),
+        Kind::Policy => Some(Link::Uses(row.policy_name())),
+        Kind::User | Kind::Role | Kind::Provider => None,
+    }
+}
+
+/// Makes an entity like `new` under an id of its own.
+pub(super) fn create<R: Read>(
+    step: &mut Step<'_, R>,
+    account: AccountId,
+    new: &EntityRow,
+) -> Result<EntityRow, Stop> {
+    if super::account(step, &super::AccountName::Id(account))?.is_none() {
+        return Err(IdentityProblem::Missing(format!("account {account}")).into());
+    }
+    if new.keys().next().is_some() || new.groups().next().is_some() {
+        return Err(Rejection::Invalid("a new user with keys or groups".to_owned()).into());
+    }
+    let serial = crate::namespace::user::mint(step)?;
+    let row = EntityRow {
+        id: UserId(serial.0 | account.root().0),
+        revision: 0,
+        ..new.clone()
+    };
+    save(step, None, &row)?;
+    Ok(row)
+}
+
+/// Writes an entity that was `before`, if it keeps all bounds and all that it names is there.
+pub(super) fn save<R: Read>(
+    step: &mut Step<'_, R>,
+    before: Option<&EntityRow>,
+    row: &EntityRow,
+) -> Result<(), Stop> {
+    let (account, kind) = (row.account(), row.kind());
+    quota::check(row)?;
+    if !row.is_root() && before.is_none_or(|before| before.name != row.name) {
+        check_name_is_free(step, row)?;
+    }
+    if !is_managed(step, row.id)? {
+        let count = ids(step, &keys::of_kind(account, kind))?.len();
+        quota::at_most(
+            count + 1,
+            quota::per_account(kind),
+            &format!("entities of the kind {kind}"),
+        )?;
+    }
+    for name in row.attached.iter().chain(&row.boundary) {
+        if matches!(name, PolicyName::Own { .. }) && policy(step, account, name)?.is_none() {
+            return Err(IdentityProblem::Missing(format!("policy {}", name.name())).into());
+        }
+    }
+    let entries = keys::entries(row);
+    if let Some(before) = before {
+        for gone in keys::entries(before).difference(&entries) {
+            step.delete(Column::Users, gone.clone());
+        }
+    }
+    for entry in entries {
+        step.put_bytes(Column::Users, entry, keys::value(row.id));
+    }
+    step.put(Column::Users, keys::entity(row.id), row);
+    raise_versions(step, row, &mut BTreeSet::new())
+}
+
+fn check_name_is_free(rows: &impl Read, row: &EntityRow) -> Result<(), Stop> {
+    let (account, kind) = (row.account(), row.kind());
+    let mut holders = ids(rows, &keys::named(account, kind, &row.name))?;
+    if kind == Kind::User {
+        holders.extend(indexed(
+            rows,
+            &user_keys::user_by_name(&keys::qualified(account, &row.name)),
+        )?);
+    }
+    let is_reserved = kind == Kind::User && matches!(row.name.as_str(), ROOT_NAME | "anonymous");
+    if is_reserved || holders.iter().any(|id| *id != row.id) {
+        return Err(IdentityProblem::Exists(format!("{kind} with name {}", row.name)).into());
+    }
+    Ok(())
+}
+
+/// Raises the version of each user and role whose rights depend on this entity, once. At most two links deep: from a
+/// policy to a group to a user.
+fn raise_versions<R: Read>(
+    step: &mut Step<'_, R>,
+    row: &EntityRow,
+    seen: &mut BTreeSet<UserId>,
+) -> Result<(), Stop> {
+    if let Some(key) = actor_key(row) {
+        let before: Option<UserRow> = step.row(Column::Users, &key)?;
+        let (policy, version) = before.map_or((UserPolicy::None, 0), |it| (it.policy, it.settings_version));
+        let user = UserRow {
+            user: row.id,
+            name: keys::qualified(row.account(), &row.name),
+            policy,
+            settings_version: cluster::next_settings_version(step, version)?,
+        };
+        step.put(Column::Users, key, &user);
+    }
+    if let Some(link) = link_to(row) {
+        for id in ids(step, &keys::linked(row.account(), &link))? {
+            if seen.insert(id) {
+                let dependent = named_by_row(step, id)?;
+                raise_versions(step, &dependent, seen)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Deletes an entity that no other names, with all that is its own.
+pub(super) fn erase<R: Read>(step: &mut Step<'_, R>, row: &EntityRow) {
+    let access_keys = row.keys().map(|(key, _)| user_keys::access_key(key));
+    for key in access_keys.chain(keys::entries(row)).chain(actor_key(row)) {
+        step.delete(Column::Users, key);
+    }
+    step.delete(Column::Users, keys::entity(row.id));
+}

@@ -1,0 +1,112 @@
+//! Keys of the rows of accounts and entities, in `Column::Users`. Numbers are 8 bytes, big-endian. An *index entry* has
+//! the id that it leads to as its value.
+
+use super::{AccountId, EntityRow, Kind, Link, PolicyName};
+use crate::ids::UserId;
+use crate::store::StoreError;
+use bytes::Bytes;
+use std::collections::BTreeSet;
+
+/// What the keys of all `AccountRow`s begin with.
+pub(super) const ACCOUNTS: &[u8] = b"Ia";
+/// The root user of the account that was made last.
+pub(super) const LAST_ACCOUNT: &[u8] = b"Ic";
+
+fn join(parts: &[&[u8]]) -> Bytes {
+    Bytes::from(parts.concat())
+}
+
+pub(super) fn account(account: AccountId) -> Bytes {
+    join(&[ACCOUNTS, &account.0.to_be_bytes()])
+}
+
+/// Index entry of an account's root user.
+pub(super) fn account_by_name(name: &str) -> Bytes {
+    join(&[b"Ib", name.to_ascii_lowercase().as_bytes()])
+}
+
+/// Index entry of an account's root user.
+pub(super) fn account_by_email(email: &str) -> Bytes {
+    join(&[b"Im", email.to_ascii_lowercase().as_bytes()])
+}
+
+pub(super) fn entity(id: UserId) -> Bytes {
+    join(&[b"Ie", &id.0.to_be_bytes()])
+}
+
+/// The `UserRow` of a role, apart from those of users.
+pub(in crate::namespace) fn role(id: UserId) -> Bytes {
+    join(&[b"Ir", &id.0.to_be_bytes()])
+}
+
+/// What the index entries of all of an account's entities begin with, but for its root user.
+pub(super) fn of_account(account: AccountId) -> Bytes {
+    join(&[b"In", &account.0.to_be_bytes()])
+}
+
+pub(super) fn of_kind(account: AccountId, kind: Kind) -> Bytes {
+    join(&[&of_account(account), &[kind as u8]])
+}
+
+/// The id follows, since operators can make users whose names differ in case alone.
+pub(super) fn named(account: AccountId, kind: Kind, name: &str) -> Bytes {
+    join(&[
+        &of_kind(account, kind),
+        name.to_ascii_lowercase().as_bytes(),
+        b"\0",
+    ])
+}
+
+/// What the index entries of those who have this link begin with.
+pub(super) fn linked(account: AccountId, link: &Link) -> Bytes {
+    let policy = |policy: &PolicyName, usage: &[u8]| {
+        let whose = u8::from(matches!(policy, PolicyName::Builtin(_)));
+        join(&[b"p", &[whose], policy.name().as_bytes(), b"\0", usage])
+    };
+    let target = match link {
+        Link::Member(group) => join(&[b"g", &group.0.to_be_bytes()]),
+        Link::Uses(name) => policy(name, b""),
+        Link::Attached(name) => policy(name, b"a"),
+        Link::Bounded(name) => policy(name, b"b"),
+    };
+    join(&[b"Il", &account.0.to_be_bytes(), &target])
+}
+
+/// All index entries that lead to an entity.
+pub(super) fn entries(row: &EntityRow) -> BTreeSet<Bytes> {
+    if row.is_root() {
+        return BTreeSet::new();
+    }
+    let account = row.account();
+    let by_name = crate::namespace::keys::user_by_name(&qualified(account, &row.name));
+    row.groups()
+        .map(Link::Member)
+        .chain(row.attached.iter().cloned().map(Link::Attached))
+        .chain(row.boundary.clone().map(Link::Bounded))
+        .map(|link| linked(account, &link))
+        .chain([named(account, row.kind(), &row.name)])
+        .map(|prefix| join(&[&prefix, &value(row.id)]))
+        .chain((row.kind() == Kind::User).then_some(by_name))
+        .collect()
+}
+
+/// A user's name in its `UserRow`, by which operators know it.
+pub(super) fn qualified(account: AccountId, name: &str) -> String {
+    match account {
+        AccountId::FIRST => name.to_owned(),
+        _ => format!("{account}/{name}"),
+    }
+}
+
+/// The value of an index entry.
+pub(super) fn value(id: UserId) -> Bytes {
+    Bytes::copy_from_slice(&id.0.to_be_bytes())
+}
+
+/// The inverse of [`value`].
+pub(super) fn id(value: &[u8]) -> Result<UserId, StoreError> {
+    let bytes = value
+        .try_into()
+        .map_err(|_| StoreError::Inconsistent(format!("an id of {} bytes among users", value.len())))?;
+    Ok(UserId(u64::from_be_bytes(bytes)))
+}

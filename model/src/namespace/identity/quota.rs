@@ -1,0 +1,165 @@
+//! How much an account and an entity may hold. The numbers are the default quotas of Amazon's IAM, unless said otherwise.
+
+use super::{Detail, EntityRow, IdentityProblem, Kind};
+use crate::limits::ROWS_PER_COMMAND;
+use crate::namespace::bounds;
+use crate::rejection::Rejection;
+use crate::step::Stop;
+
+/// Most bytes of a policy with its white space, and of an entity's inline policies together. Amazon counts none, but all
+/// of a user's policies travel in one answer.
+pub const DOCUMENT_BYTES_MAX: usize = 24 * 1024;
+/// Most managed policies of a user, role, group or session.
+pub const POLICIES_PER_ENTITY: usize = 10;
+/// Most tags of an entity or a session.
+pub const TAGS_PER_ENTITY: usize = 50;
+/// Most accounts at a time: they are listed in one answer.
+pub(super) const ACCOUNTS_MAX: usize = 10_000;
+/// Entities that one command deletes with their account.
+pub(super) const ENTITIES_PER_STEP: usize = 128;
+const GROUPS_PER_USER: usize = 10;
+const KEYS_PER_USER: usize = 2;
+const VERSIONS_PER_POLICY: usize = 5;
+const CLIENT_IDS_PER_PROVIDER: usize = 100;
+const THUMBPRINTS_PER_PROVIDER: usize = 5;
+const PATH_BYTES_MAX: usize = 512;
+const DESCRIPTION_CHARACTERS_MAX: usize = 1000;
+const TAG_CHARACTERS_MAX: usize = 128 + 256;
+const MANAGED_CHARACTERS_MAX: usize = 6144;
+/// As far as Amazon raises it on request.
+const TRUST_CHARACTERS_MAX: usize = 4096;
+
+// One command raises the versions of all users and roles of an account; hence fewer users than Amazon's 5,000.
+const _: () = assert!(per_account(Kind::User) + per_account(Kind::Role) + 64 <= ROWS_PER_COMMAND);
+const _: () = assert!(
+    (ENTITIES_PER_STEP + 2) * (POLICIES_PER_ENTITY + GROUPS_PER_USER + KEYS_PER_USER + 5) <= ROWS_PER_COMMAND
+);
+
+/// Most entities of a kind in an account.
+pub(super) const fn per_account(kind: Kind) -> usize {
+    match kind {
+        Kind::User => 3000,
+        Kind::Role => 1000,
+        Kind::Group => 300,
+        Kind::Policy => 1500,
+        Kind::Provider => 100,
+    }
+}
+
+/// Most characters of an entity's inline policies together, without white space.
+const fn inline_characters_max(kind: Kind) -> usize {
+    match kind {
+        Kind::User => 2048,
+        Kind::Group => 5120,
+        Kind::Role => 10_240,
+        Kind::Policy | Kind::Provider => 0,
+    }
+}
+
+pub(super) fn at_most(count: usize, most: usize, what: &str) -> Result<(), IdentityProblem> {
+    if count > most {
+        return Err(IdentityProblem::Quota(what.to_owned(), most as u64));
+    }
+    Ok(())
+}
+
+/// Bounds all of a row.
+pub(super) fn check(row: &EntityRow) -> Result<(), Stop> {
+    let policies = row
+        .attached
+        .iter()
+        .chain(&row.boundary)
+        .map(super::PolicyName::name);
+    for name in policies
+        .chain(row.inline.keys().map(String::as_str))
+        .chain([row.name.as_str()])
+    {
+        bounds::check_name("name", name)?;
+        if name.contains('\0') {
+            return Err(Rejection::Invalid("a name with a zero byte".to_owned()).into());
+        }
+    }
+    at_most(row.path.len(), PATH_BYTES_MAX, "bytes of a path")?;
+    at_most(
+        row.description.chars().count(),
+        DESCRIPTION_CHARACTERS_MAX,
+        "characters of a description",
+    )?;
+    at_most(row.tags.len(), TAGS_PER_ENTITY, "tags")?;
+    for (key, value) in &row.tags {
+        at_most(
+            key.chars().chain(value.chars()).count(),
+            TAG_CHARACTERS_MAX,
+            "characters of a tag",
+        )?;
+    }
+    let kind = row.kind();
+    let acts = matches!(kind, Kind::User | Kind::Role);
+    let attached_max = if acts || kind == Kind::Group {
+        POLICIES_PER_ENTITY
+    } else {
+        0
+    };
+    at_most(row.attached.len(), attached_max, "attached policies")?;
+    at_most(
+        usize::from(row.boundary.is_some()),
+        usize::from(acts),
+        "permissions boundaries",
+    )?;
+    check_documents(
+        row.inline.values(),
+        inline_characters_max(kind),
+        "inline policies",
+    )?;
+    match &row.detail {
+        Detail::User(user) => {
+            at_most(user.keys.len(), KEYS_PER_USER, "access keys of a user")?;
+            at_most(user.groups.len(), GROUPS_PER_USER, "groups of a user")?;
+        }
+        Detail::Role(role) => check_documents([&role.trust], TRUST_CHARACTERS_MAX, "a trust policy")?,
+        Detail::Group => {}
+        Detail::Policy(policy) => {
+            at_most(policy.versions.len(), VERSIONS_PER_POLICY, "versions of a policy")?;
+            for version in policy.versions.values() {
+                check_documents([&version.document], MANAGED_CHARACTERS_MAX, "a managed policy")?;
+            }
+            if !policy.versions.contains_key(&policy.default) {
+                return Err(IdentityProblem::Missing(format!("policy version v{}", policy.default)).into());
+            }
+        }
+        Detail::Provider(provider) => {
+            at_most(provider.client_ids.len(), CLIENT_IDS_PER_PROVIDER, "client ids")?;
+            at_most(
+                provider.thumbprints.len(),
+                THUMBPRINTS_PER_PROVIDER,
+                "thumbprints",
+            )?;
+            for text in provider.client_ids.iter().chain(&provider.thumbprints) {
+                bounds::check_name("client id or thumbprint", text)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn check_documents<'a>(
+    documents: impl IntoIterator<Item = &'a String>,
+    characters_max: usize,
+    what: &str,
+) -> Result<(), IdentityProblem> {
+    let (mut bytes, mut characters) = (0, 0);
+    for document in documents {
+        bytes += document.len();
+        characters += document
+            .chars()
+            .filter(|it| !it.is_ascii_whitespace())
+            .count()
+            .max(1);
+    }
+    at_most(characters, characters_max, &format!("characters of {what}"))?;
+    at_most(
+        bytes,
+        DOCUMENT_BYTES_MAX,
+        &format!("bytes of {what}, white space included"),
+    )
+}
