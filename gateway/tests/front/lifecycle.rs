@@ -1,1 +1,340 @@
-//! Lifecycle.
+//! Lifecycle: configurations as clients write and read them, what answers tell of them, and what clients see once rules have acted.
+
+use super::Gateway;
+use super::access::{root, send_as, user};
+use super::client::Answer;
+use serde_json::json;
+use ullage_gateway::time::UnixMs;
+use ullage_model::cluster_time::WallTime;
+use ullage_model::command::{Command, Reply};
+use ullage_model::fat::account::DAY_MS;
+use ullage_model::namespace::lifecycle::{Agenda, Day};
+
+const RULES: &str = "/aging?lifecycle";
+const MINIMUM: &str = "x-amz-transition-default-minimum-object-size";
+const EXPIRE: &str = "<Expiration><Days>3</Days></Expiration>";
+const ABORT: &str = "<AbortIncompleteMultipartUpload><DaysAfterInitiation>7</DaysAfterInitiation></AbortIncompleteMultipartUpload>";
+const MARKERS: &str = "<Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration>";
+const TAG: &str = "<Tag><Key>k</Key><Value>v</Value></Tag>";
+const DATE: &str = "<Date>2090-01-01T00:00:00.000Z</Date>";
+
+async fn start() -> Gateway {
+    let gateway = Gateway::start_upgraded().await;
+    root(&gateway, "PUT", "/aging", &[], "").await.expect(200);
+    gateway
+}
+
+fn el(name: &str, content: impl std::fmt::Display) -> String {
+    format!("<{name}>{content}</{name}>")
+}
+
+fn rule(id: &str, filter: &str, actions: &str) -> String {
+    format!("<Rule><ID>{id}</ID><Filter>{filter}</Filter><Status>Enabled</Status>{actions}</Rule>")
+}
+
+fn transition(days: i32, class: &str) -> String {
+    el("Transition", el("Days", days) + &el("StorageClass", class))
+}
+
+async fn set(gateway: &Gateway, rules: &str, headers: &[(&str, &str)]) -> Answer {
+    root(
+        gateway,
+        "PUT",
+        RULES,
+        headers,
+        &el("LifecycleConfiguration", rules),
+    )
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rules_are_answered_as_they_were_given_until_they_are_deleted() {
+    let gateway = start().await;
+    let all =
+        el("Prefix", " a&amp;b/") + TAG + &el("ObjectSizeGreaterThan", 0) + &el("ObjectSizeLessThan", 9);
+    let noncurrent = el(
+        "NoncurrentVersionTransition",
+        el("NoncurrentDays", 0) + &el("StorageClass", "SINGLE"),
+    ) + &el(
+        "NoncurrentVersionExpiration",
+        el("NoncurrentDays", 9) + &el("NewerNoncurrentVersions", 100),
+    );
+    let rules = [
+        rule("empty", "", &format!("{MARKERS}{noncurrent}{ABORT}")),
+        rule(
+            "empty prefix",
+            "<Prefix></Prefix>",
+            &MARKERS.replace("true", "false"),
+        ),
+        rule(
+            "ü&lt;",
+            &el("And", all),
+            &(transition(2, "SINGLE") + &transition(0, "TRIPLE") + EXPIRE),
+        ),
+        rule("tag", TAG, &el("Expiration", DATE)),
+        rule("older form", "logs/", EXPIRE)
+            .replace("Filter", "Prefix")
+            .replace("Enabled", "Disabled"),
+    ]
+    .concat();
+    for (asked, minimum) in [(1, "varies_by_storage_class"), (0, "all_storage_classes_128K")] {
+        let put = set(&gateway, &rules, &[(MINIMUM, minimum)][..asked])
+            .await
+            .expect(200);
+        let got = root(&gateway, "GET", RULES, &[], "").await.expect(200);
+        assert!(
+            got.text()
+                .ends_with(&format!("\">{rules}</LifecycleConfiguration>")),
+            "{}",
+            got.text()
+        );
+        assert_eq!([put.header(MINIMUM), got.header(MINIMUM)], [Some(minimum); 2]);
+    }
+    let unnamed = rule("", "\r\n ", EXPIRE).repeat(999) + &rule("rule-1", "", EXPIRE);
+    set(&gateway, &unnamed, &[]).await.expect(200);
+    let ids = root(&gateway, "GET", RULES, &[], "").await.elements("ID");
+    assert_eq!(
+        ids.iter()
+            .filter(|id| !id.is_empty())
+            .collect::<std::collections::BTreeSet<_>>()
+            .len(),
+        1000
+    );
+    for _ in 0..2 {
+        root(&gateway, "DELETE", RULES, &[], "").await.expect(204);
+        root(&gateway, "GET", RULES, &[], "")
+            .await
+            .expect_error(404, "NoSuchLifecycleConfiguration");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rules_that_are_not_understood_or_make_no_sense_are_refused_and_change_nothing() {
+    let gateway = start().await;
+    let good = rule("good", "", EXPIRE);
+    set(&gateway, &good, &[]).await.expect(200);
+    let doing = |actions: &str| rule("", "", actions);
+    let of = |filter: &str| rule("", filter, EXPIRE);
+    let noncurrent = |content: String| doing(&el("NoncurrentVersionExpiration", content));
+    let malformed = vec![
+        String::new(),
+        of("").repeat(1001),
+        good.replace("Enabled", "enabled"),
+        good.replace("<Filter></Filter>", ""),
+        good.replace("<Filter>", "<Prefix/><Filter>"),
+        of("<Prefx>logs/</Prefx>"),
+        of("logs/"),
+        of(&format!("<Prefix/>{TAG}")),
+        of("<And><And/></And>"),
+        doing(&EXPIRE.repeat(2)),
+        doing(&el("Expiration", el("Days", 1) + DATE)),
+        doing(&el(
+            "Expiration",
+            el("Days", 1) + &el("ExpiredObjectDeleteMarker", true),
+        )),
+        doing(&el("Expiration", el("Days", 1_u64 << 32))),
+        doing(&el("Expiration", el("Date", "yesterday"))),
+        doing(&transition(1, "STANDARD")),
+        noncurrent(String::new()),
+    ];
+    let arguments = vec![
+        rule(&"a".repeat(256), "", EXPIRE),
+        good.repeat(2),
+        of(&el("ObjectSizeGreaterThan", -1)),
+        doing(&EXPIRE.replace('3', "0")),
+        doing(&ABORT.replace('7', "0")),
+        doing(&el("Expiration", DATE.replace("T00", "T01"))),
+        doing(&transition(-1, "SINGLE")),
+        doing(&(transition(3, "SINGLE") + EXPIRE)),
+        doing(&(transition(1, "SINGLE") + &transition(1, "TRIPLE"))),
+        noncurrent(el("NoncurrentDays", 0)),
+        noncurrent(el("NoncurrentDays", 1) + &el("NewerNoncurrentVersions", 101)),
+    ];
+    let requests = vec![
+        doing(""),
+        of(&el("And", TAG.repeat(2))),
+        of(&el(
+            "And",
+            el("ObjectSizeGreaterThan", 5) + &el("ObjectSizeLessThan", 5),
+        )),
+        of(&el("Prefix", "p".repeat(1025))),
+        of(&el("Prefix", "p".repeat(1024))).repeat(300),
+        rule("", TAG, ABORT),
+        rule("", TAG, MARKERS),
+        doing(&(transition(1, "SINGLE") + &el("Expiration", DATE))),
+        doing(&(transition(1, "SINGLE") + &transition(2, "SINGLE"))),
+    ];
+    for (code, refused) in [
+        ("MalformedXML", malformed),
+        ("InvalidArgument", arguments),
+        ("InvalidRequest", requests),
+        ("InvalidStorageClass", vec![doing(&transition(1, "GLACIER"))]),
+    ] {
+        for rules in refused {
+            let answer = set(&gateway, &rules, &[]).await;
+            assert_eq!(
+                (answer.status, answer.element("Code").as_deref()),
+                (400, Some(code)),
+                "{rules:.300}"
+            );
+        }
+    }
+    set(&gateway, &of(""), &[(MINIMUM, "none")])
+        .await
+        .expect_error(400, "InvalidRequest");
+    assert_eq!(
+        root(&gateway, "GET", RULES, &[], "").await.elements("ID"),
+        ["good"]
+    );
+}
+
+/// The midnight that ends so many whole days after `time`.
+fn midnight(time: u64, days: u64) -> String {
+    UnixMs((time / DAY_MS + days + 1) * DAY_MS).http_date()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn answers_tell_when_objects_expire_and_uploads_are_aborted() {
+    let gateway = start().await;
+    let rules = rule(
+        "a \"date\"",
+        &el("And", el("ObjectSizeGreaterThan", 2) + TAG),
+        &el("Expiration", DATE),
+    ) + &rule("days", &el("Prefix", "days"), EXPIRE)
+        + &rule("old uploads", "", ABORT);
+    set(&gateway, &rules, &[]).await.expect(200);
+    let tagged = [("x-amz-tagging", "k=v")];
+    let before = gateway.store.wall().0;
+    let begun = root(&gateway, "POST", "/aging/parts?uploads", &tagged, "").await;
+    let upload = format!("/aging/parts?uploadId={}", begun.element("UploadId").unwrap());
+    for answer in [begun, root(&gateway, "GET", &upload, &[], "").await] {
+        let dates = [before, gateway.store.wall().0].map(|time| midnight(time, 7));
+        assert!(dates.contains(&answer.header("x-amz-abort-date").unwrap().to_owned()));
+        assert_eq!(answer.header("x-amz-abort-rule-id"), Some("old uploads"));
+    }
+    let part = root(&gateway, "PUT", &format!("{upload}&partNumber=1"), &[], "abc").await;
+    let parts = el(
+        "CompleteMultipartUpload",
+        el(
+            "Part",
+            el("PartNumber", 1) + &el("ETag", part.header("etag").unwrap()),
+        ),
+    );
+    let by_date = "expiry-date=\"Sun, 01 Jan 2090 00:00:00 GMT\", rule-id=\"a%20%22date%22\"";
+    for (method, target, headers, body, expires) in [
+        ("PUT", "/aging/key", &tagged[..], "abc", true),
+        ("GET", "/aging/key", &[], "", true),
+        ("HEAD", "/aging/key", &[], "", true),
+        (
+            "PUT",
+            "/aging/copy",
+            &[("x-amz-copy-source", "aging/key")],
+            "",
+            true,
+        ),
+        ("POST", &upload, &[], &parts, true),
+        ("HEAD", "/aging/key?versionId=null", &[], "", false),
+        ("PUT", "/aging/small", &tagged, "ab", false),
+        ("PUT", "/aging/untagged", &[], "abc", false),
+    ] {
+        let answer = root(&gateway, method, target, headers, body).await.expect(200);
+        assert_eq!(
+            answer.header("x-amz-expiration"),
+            expires.then_some(by_date),
+            "{method} {target}"
+        );
+        assert_eq!(answer.header("x-amz-server-side-encryption"), Some("AES256"));
+    }
+    root(&gateway, "PUT", "/aging/days", &tagged, "abc")
+        .await
+        .expect(200);
+    let head = root(&gateway, "HEAD", "/aging/days", &[], "").await;
+    let modified = UnixMs::parse_http_date(head.header("last-modified").unwrap()).unwrap();
+    let earliest = format!("expiry-date=\"{}\", rule-id=\"days\"", midnight(modified.0, 3));
+    assert_eq!(head.header("x-amz-expiration"), Some(earliest.as_str()));
+}
+
+/// Does what a leader does in the next minutes, if days last a second.
+fn lead(gateway: &Gateway) {
+    let mut agenda = Agenda::default();
+    for minutes in 1..5 {
+        let now = WallTime(gateway.store.wall().0 + minutes * 60_000);
+        gateway.metad.command(&Command::SettleAccounts { now });
+        while let Some(step) = gateway.metad.read(|rows| agenda.next(rows, Day(1000)).unwrap()) {
+            assert_eq!(gateway.metad.command(&Command::Lifecycle(step)), Reply::Done);
+        }
+    }
+    gateway.metad.check_invariants();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn small_objects_change_their_class_only_if_that_is_asked_for_and_all_stay_readable() {
+    let gateway = start().await;
+    let objects = [
+        ("empty", 0),
+        ("inlined", 2000),
+        ("large", 128 << 10),
+        ("sized", 10),
+        ("small", (128 << 10) - 1),
+    ];
+    for (key, bytes) in objects {
+        root(&gateway, "PUT", &format!("/aging/{key}"), &[], &"x".repeat(bytes))
+            .await
+            .expect(200);
+    }
+    let sized = el("And", el("Prefix", "sized") + &el("ObjectSizeGreaterThan", 1));
+    let rules = rule("", "", &transition(1, "SINGLE")) + &rule("", &sized, &transition(1, "SINGLE"));
+    for (minimum, small) in [
+        ("all_storage_classes_128K", "STANDARD"),
+        ("varies_by_storage_class", "SINGLE"),
+    ] {
+        set(&gateway, &rules, &[(MINIMUM, minimum)]).await.expect(200);
+        lead(&gateway);
+        let listed = root(&gateway, "GET", "/aging", &[], "")
+            .await
+            .elements("StorageClass");
+        assert_eq!(listed, [small, small, "SINGLE", "SINGLE", small]);
+    }
+    for (key, bytes) in objects {
+        let got = root(&gateway, "GET", &format!("/aging/{key}"), &[], "").await;
+        assert_eq!(
+            (got.header("x-amz-storage-class"), got.text()),
+            (Some("SINGLE"), "x".repeat(bytes))
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn setting_rules_and_restoring_need_their_own_rights_and_nothing_is_archived() {
+    let gateway = start().await;
+    root(&gateway, "PUT", "/aging/key", &[], "x").await.expect(200);
+    for (name, actions) in [("only", "Action"), ("but", "NotAction")] {
+        let statement = json!({"Effect": "Allow", actions: ["s3:PutLifecycleConfiguration", "s3:RestoreObject"], "Resource": "*"});
+        user(
+            &gateway,
+            name,
+            json!({"Version": "2012-10-17", "Statement": [statement]}),
+        )
+        .await;
+    }
+    let rules = el("LifecycleConfiguration", rule("", "", EXPIRE));
+    let restore = el("RestoreRequest", el("Days", 1));
+    for (who, status, code) in [
+        ("only", 200, "InvalidObjectState"),
+        ("but", 403, "AccessDenied"),
+        ("anonymous", 403, "AccessDenied"),
+    ] {
+        send_as(&gateway, who, "PUT", RULES, &[], &rules)
+            .await
+            .expect(status);
+        send_as(&gateway, who, "POST", "/aging/key?restore", &[], &restore)
+            .await
+            .expect_error(403, code);
+    }
+    root(&gateway, "POST", "/aging/none?restore", &[], &restore)
+        .await
+        .expect_error(404, "NoSuchKey");
+    root(&gateway, "PUT", "/nowhere?lifecycle", &[], &rules)
+        .await
+        .expect_error(404, "NoSuchBucket");
+}
