@@ -183,11 +183,12 @@ impl Cleared<'_> {
             let row_key = keys::null_version(*bucket, key);
             step.put(Column::Versions, row_key, &NullRow::At(row.version));
         }
-        schedule::versions_superseded(step, *bucket, key)?;
+        let (bucket, key) = (*bucket, *key);
         self.no_longer_live(step, |usage| {
             usage.delete_markers = usage.delete_markers.checked_add(1)?;
             Some(())
-        })
+        })?;
+        schedule::versions_superseded(step, bucket, key)
     }
 
     /// Leaves nothing in place of what was taken away, where no old versions are kept.

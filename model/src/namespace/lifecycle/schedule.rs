@@ -55,8 +55,8 @@ pub(crate) fn version_removed<R: Read>(
     Ok(())
 }
 
-/// A key has a new newest row. The one before is noncurrent now, and for each number of versions that a rule keeps, one more is
-/// beyond it. Changes three rows at most for each of them.
+/// A key has a new newest row, and its live row says so. The one before is noncurrent now, and for each number of versions that a
+/// rule keeps, one more is beyond it. Changes three rows at most for each of them.
 pub(crate) fn versions_superseded<R: Read>(
     step: &mut Step<'_, R>,
     bucket: BucketId,
