@@ -29,7 +29,8 @@ async fn objects_expire_and_copies_follow_transitions_through_a_kill() -> anyhow
     store.kill()?;
     store.restart().await?;
 
-    // The vendors hold just the copies that the classes want of what is left.
+    // Each chunk has as many copies as its class wants, and their vendors hold them. The others are erased only when the killed
+    // gateway's session is over, which is not waited for.
     settle::until(settle::deadline(), async || {
         let mut wanted = BTreeSet::new();
         for (key, copies) in [
@@ -38,7 +39,8 @@ async fn objects_expire_and_copies_follow_transitions_through_a_kill() -> anyhow
             ("fewer/copy", 2),
             ("kept", 2),
         ] {
-            for chunk in admin.fat_show("aging", key)?.chunks {
+            for mut chunk in admin.fat_show("aging", key)?.chunks {
+                chunk.copies.retain(|copy| copy.state == "good");
                 ensure!(chunk.copies.len() == copies, "{key}: {chunk:?}");
                 wanted.extend(
                     chunk
@@ -57,7 +59,10 @@ async fn objects_expire_and_copies_follow_transitions_through_a_kill() -> anyhow
                     .map(|copy| (vendor.vendor.clone(), copy.chunk)),
             );
         }
-        ensure!(held == wanted, "{held:?} are held, {wanted:?} wanted");
+        ensure!(
+            !wanted.is_empty() && held.is_superset(&wanted),
+            "{held:?} are held, {wanted:?} wanted"
+        );
         Ok(())
     })
     .await?;

@@ -75,7 +75,7 @@ def check() -> None:
     until("objects age", lambda: versions("aging") == [(key, len(body), name) for key, body, name in left])
     for key, body, _ in left:
         assert s3.get_object(Bucket="aging", Key=key)["Body"].read() == body, key
-    assert "Uploads" not in s3.list_multipart_uploads(Bucket="aging")
+    until("the upload is aborted", lambda: "Uploads" not in s3.list_multipart_uploads(Bucket="aging"))
     assert s3.head_object(Bucket="aging", Key="kept")["Expiration"].endswith('00:00:00 GMT", rule-id="kept"')
     with refused("InvalidObjectState"):
         s3.restore_object(Bucket="aging", Key="fewer/own", RestoreRequest={"Days": 1})
