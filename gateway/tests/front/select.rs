@@ -1,1 +1,233 @@
-//! Select.
+//! SelectObjectContent on a socket: its document, its event stream, who may, and how it ends. The modules test the engine alone.
+
+mod engine;
+mod parquet;
+mod sql;
+mod text;
+
+use super::Gateway;
+use super::access::{root, send_as, user};
+use super::client::{Answer, Connection};
+use bytes::Buf as _;
+use crc_fast::CrcAlgorithm;
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use ullage_gateway::api::limits::{SELECT_BYTES, SELECT_MEMORY};
+
+const TARGET: &str = "/data/table?select&select-type=2";
+const ALL: &str = "SELECT * FROM S3Object";
+const PROGRESS: &str = "<RequestProgress><Enabled>TRUE</Enabled></RequestProgress>";
+/// No sign of life comes between the messages that a test expects.
+const PATIENT: Duration = Duration::from_secs(600);
+
+async fn gateway_with(object: &[u8], pulse: Duration) -> Gateway {
+    let gateway = Gateway::start_with(pulse).await;
+    root(&gateway, "PUT", "/data", &[], "").await.expect(200);
+    gateway
+        .client()
+        .send("PUT", "/data/table", &[], object)
+        .await
+        .expect(200);
+    gateway
+}
+
+fn document(sql: &str, input: &str, more: &str) -> String {
+    format!(
+        "<SelectRequest><Expression>{sql}</Expression><ExpressionType>SQL</ExpressionType>\
+         <InputSerialization>{input}</InputSerialization><OutputSerialization><CSV/></OutputSerialization>{more}</SelectRequest>"
+    )
+}
+
+async fn select(gateway: &Gateway, document: &str) -> Answer {
+    root(gateway, "POST", TARGET, &[], document).await
+}
+
+/// The type of each event with its payload, or an error's code with its message.
+fn messages(answer: Answer) -> Vec<(String, String)> {
+    let body = answer.expect(200).body;
+    let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
+    let (mut rest, mut all) = (&body[..], Vec::new());
+    while !rest.is_empty() {
+        let length = (&rest[..4]).get_u32() as usize;
+        let message = rest.split_off(..length).unwrap();
+        for end in [8, length - 4] {
+            assert_eq!(
+                crc_fast::checksum(CrcAlgorithm::Crc32IsoHdlc, &message[..end]),
+                (&message[end..]).get_uint(4)
+            );
+        }
+        let (mut head, payload) = message[12..length - 4].split_at((&message[4..]).get_u32() as usize);
+        let mut headers = BTreeMap::new();
+        while !head.is_empty() {
+            let length = head.get_u8().into();
+            let name = text(&head.copy_to_bytes(length));
+            assert_eq!(head.get_u8(), 7);
+            let length = head.get_u16().into();
+            headers.insert(name, text(&head.copy_to_bytes(length)));
+        }
+        all.push(match headers[":message-type"].as_str() {
+            "event" => (headers[":event-type"].clone(), text(payload)),
+            _ => (headers[":error-code"].clone(), headers[":error-message"].clone()),
+        });
+    }
+    all
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_are_followed_by_progress_if_asked_then_stats_and_the_end() {
+    let packed = engine::gzip(b"a\tb\r\n1\t2\r\n");
+    let gateway = gateway_with(&packed, PATIENT).await;
+    let input = "<CompressionType>gzip</CompressionType><CSV><FileHeaderInfo>Use</FileHeaderInfo>\
+                 <FieldDelimiter>\\t</FieldDelimiter><RecordDelimiter/><Comments/></CSV>";
+    for (more, expected) in [
+        ("", "Records Stats End"),
+        (PROGRESS, "Records Progress Stats End"),
+    ] {
+        let answer = select(&gateway, &document("SELECT b, a FROM S3Object", input, more)).await;
+        let (types, payloads): (Vec<_>, Vec<_>) = messages(answer).into_iter().unzip();
+        assert_eq!(
+            (types.join(" ").as_str(), payloads[0].as_str()),
+            (expected, "2,1\n")
+        );
+        let numbers = format!(
+            "<BytesScanned>{}</BytesScanned><BytesProcessed>10</BytesProcessed><BytesReturned>4</BytesReturned>",
+            packed.len()
+        );
+        assert!(payloads[1].contains(&numbers), "{payloads:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wrong_requests_get_amazons_codes() {
+    let gateway = gateway_with(b"1\n", PATIENT).await;
+    let range = "<ScanRange><Start>0</Start></ScanRange>";
+    for (input, more, code) in [
+        ("", "", "MissingRequiredParameter"),
+        ("<CSV>", "", "MalformedXML"),
+        ("<CSV/><JSON/>", "", "ObjectSerializationConflict"),
+        (
+            "<CSV/><CompressionType>ZIP</CompressionType>",
+            "",
+            "InvalidCompressionFormat",
+        ),
+        (
+            "<CSV><FileHeaderInfo>YES</FileHeaderInfo></CSV>",
+            "",
+            "InvalidFileHeaderInfo",
+        ),
+        (
+            "<CSV><QuoteCharacter>''</QuoteCharacter></CSV>",
+            "",
+            "InvalidRequestParameter",
+        ),
+        ("<JSON><Type>LINE</Type></JSON>", "", "InvalidJsonType"),
+        ("<Parquet/>", "", "ParquetParsingError"),
+        ("<CSV/>", "<ScanRange/>", "InvalidRequestParameter"),
+        (
+            "<CSV/>",
+            "<ScanRange><Start>2</Start><End>1</End></ScanRange>",
+            "InvalidRequestParameter",
+        ),
+        ("<JSON/>", range, "UnsupportedScanRangeInput"),
+        (
+            "<CSV/><CompressionType>GZIP</CompressionType>",
+            range,
+            "UnsupportedScanRangeInput",
+        ),
+    ] {
+        select(&gateway, &document(ALL, input, more))
+            .await
+            .expect_error(400, code);
+    }
+    let good = document(ALL, "<CSV/>", "");
+    select(&gateway, &good.replace(">SQL<", ">XPath<"))
+        .await
+        .expect_error(400, "InvalidExpressionType");
+    root(&gateway, "POST", "/data/none?select&select-type=2", &[], &good)
+        .await
+        .expect_error(404, "NoSuchKey");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_select_that_fails_never_has_an_end() {
+    let line = format!("1,{}\n", "x".repeat(1000));
+    let gateway = gateway_with((line.repeat(3000) + "one,x\n").as_bytes(), PATIENT).await;
+    let asked = document("SELECT CAST(_1 AS INT), _2 FROM S3Object", "<CSV/>", "");
+    let all = messages(select(&gateway, &asked).await);
+    let ((code, message), before) = all.split_last().unwrap();
+    assert!(
+        before.len() > 1
+            && before
+                .iter()
+                .all(|(name, records)| name == "Records" && records.ends_with(&line))
+    );
+    assert_eq!(
+        (&**code, &**message),
+        ("CastFailed", "Record 3001: Cannot cast the text 'one' to INT.")
+    );
+
+    for vendor in gateway.agents.vendors() {
+        gateway.agents.damage_all(vendor);
+    }
+    let count = document("SELECT COUNT(*) FROM S3Object", "<CSV/>", "");
+    select(&gateway, &count).await.expect_error(500, "InternalError");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn who_may_get_the_object_may_select_from_it() {
+    let gateway = gateway_with(b"1\n", PATIENT).await;
+    let asked = document(ALL, "<CSV/>", "");
+    for (name, action, status) in [("reader", "s3:GetObject", 200), ("writer", "s3:PutObject", 403)] {
+        let statement = json!({"Effect": "Allow", "Action": action, "Resource": "arn:aws:s3:::data/*"});
+        user(
+            &gateway,
+            name,
+            json!({"Version": "2012-10-17", "Statement": [statement]}),
+        )
+        .await;
+        send_as(&gateway, name, "POST", TARGET, &[], &asked)
+            .await
+            .expect(status);
+    }
+    for (who, target) in [
+        ("anonymous", TARGET),
+        ("reader", "/data/table?select&select-type=2&versionId=null"),
+    ] {
+        send_as(&gateway, who, "POST", target, &[], &asked)
+            .await
+            .expect_error(403, "AccessDenied");
+    }
+}
+
+/// Begins a select that finds nothing, and waits for its signs of life. `None` if it is told to slow down.
+async fn begin(gateway: &Gateway) -> Option<Connection> {
+    let body = document(ALL, "<CSV/><CompressionType>BZIP2</CompressionType>", PROGRESS);
+    let mut connection = gateway.client().connect().await;
+    connection
+        .send((gateway.client().head("POST", TARGET, &[], body.len()) + &body).as_bytes())
+        .await;
+    let mut seen = String::new();
+    while !(seen.contains("\u{4}Cont") && seen.contains("</Progress>")) {
+        seen += &String::from_utf8_lossy(&connection.some_bytes().await);
+        if seen.contains("SlowDown") {
+            return None;
+        }
+    }
+    Some(connection)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn selects_give_signs_of_life_and_free_their_place_when_the_client_leaves() {
+    // 100 GB of empty lines: no select of it ends by itself while this test runs.
+    let endless = engine::bzip2(&vec![b'\n'; 10_000_000]).repeat(10_000);
+    let gateway = gateway_with(&endless, Duration::from_millis(20)).await;
+    let one_more_than_places = async {
+        for _ in 0..=SELECT_MEMORY / SELECT_BYTES {
+            while begin(&gateway).await.is_none() {}
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(120), one_more_than_places)
+        .await
+        .expect("places become free");
+}

@@ -1,0 +1,286 @@
+//! What an expression comes to for one record. Work and memory are counted in steps, of which a record has a bounded number.
+
+mod compare;
+mod functions;
+mod like;
+mod total;
+
+pub(super) use total::Total;
+
+use super::input::Record;
+use super::limits::{RECORD_STEPS_MAX, STEPS_PER_NEW_BYTE};
+use super::sql::tree::{Comparison, Expression, Name, Operation, Path, Step};
+use super::value::number::Number;
+use super::value::{Field, Value};
+use super::{Code, Error, Result};
+use std::cell::Cell;
+
+pub(super) struct Evaluator {
+    now_ms: u64,
+    /// Whether the object has no types, so that text which is compared with a number is meant as one.
+    is_untyped: bool,
+    steps_left: Cell<usize>,
+    /// What the aggregates came to, once all records are read.
+    totals: Vec<Value>,
+}
+
+impl Evaluator {
+    pub(super) fn new(now_ms: u64, is_untyped: bool) -> Self {
+        Self {
+            now_ms,
+            is_untyped,
+            steps_left: Cell::new(0),
+            totals: Vec::new(),
+        }
+    }
+
+    pub(super) fn begin_record(&self) {
+        self.steps_left.set(RECORD_STEPS_MAX);
+    }
+
+    pub(super) fn begin_totals(&mut self, totals: &[Total<'_>]) -> Result<()> {
+        self.begin_record();
+        self.totals = totals.iter().map(Total::result).collect::<Result<_>>()?;
+        Ok(())
+    }
+
+    /// `None` is SQL's unknown.
+    pub(super) fn truth(&self, expression: &Expression, record: Record<'_>) -> Result<Option<bool>> {
+        truth(&self.value(expression, record)?)
+    }
+
+    pub(super) fn value(&self, expression: &Expression, record: Record<'_>) -> Result<Value> {
+        let value = match expression {
+            Expression::Literal(value) => value.clone(),
+            Expression::Path(path) => self.follow(path, record)?,
+            Expression::List(items) => Value::List(self.values(items, record)?.into()),
+            Expression::Not(inner) => logical(self.truth(inner, record)?.map(|truth| !truth)),
+            Expression::Chain(first, operations) => {
+                let first = self.value(first, record)?;
+                operations
+                    .iter()
+                    .try_fold(first, |left, operation| self.apply(&left, operation, record))?
+            }
+            Expression::Case {
+                subject,
+                branches,
+                otherwise,
+            } => {
+                let chosen = self.branch(subject.as_deref(), branches, record)?;
+                self.value(chosen.unwrap_or(otherwise), record)?
+            }
+            Expression::Coalesce(choices) => {
+                let mut values = choices.iter().map(|choice| self.value(choice, record));
+                let known = values.find(|value| !value.as_ref().is_ok_and(Value::is_unknown));
+                known.unwrap_or(Ok(Value::Null))?
+            }
+            Expression::Call(function, arguments) => {
+                self.call(*function, &self.values(arguments, record)?)?
+            }
+            Expression::Aggregate(index) => self.totals[*index].clone(),
+        };
+        // Whoever asked for it may look at all of it once.
+        self.spend(weight(&value))?;
+        Ok(value)
+    }
+
+    fn values(&self, expressions: &[Expression], record: Record<'_>) -> Result<Vec<Value>> {
+        expressions
+            .iter()
+            .map(|expression| self.value(expression, record))
+            .collect()
+    }
+
+    fn branch<'e>(
+        &self,
+        subject: Option<&Expression>,
+        branches: &'e [(Expression, Expression)],
+        record: Record<'_>,
+    ) -> Result<Option<&'e Expression>> {
+        let subject = subject.map(|subject| self.value(subject, record)).transpose()?;
+        for (when, then) in branches {
+            let holds = match &subject {
+                Some(subject) => self.compare(subject, Comparison::Equal, &self.value(when, record)?)?,
+                None => self.truth(when, record)?,
+            };
+            if holds == Some(true) {
+                return Ok(Some(then));
+            }
+        }
+        Ok(None)
+    }
+
+    fn apply(&self, left: &Value, operation: &Operation, record: Record<'_>) -> Result<Value> {
+        let value = |expression: &Expression| self.value(expression, record);
+        let compared = |how, right: &Expression| self.compare(left, how, &value(right)?);
+        let holds = match operation {
+            Operation::Or(right) => connect(true, truth(left)?, || self.truth(right, record))?,
+            Operation::And(right) => connect(false, truth(left)?, || self.truth(right, record))?,
+            Operation::Negate => truth(left)?.map(|truth| !truth),
+            Operation::Compare(how, right) => compared(*how, right)?,
+            Operation::Between(low, high) => {
+                let is_above = compared(Comparison::GreaterOrEqual, low)?;
+                connect(false, is_above, || compared(Comparison::LessOrEqual, high))?
+            }
+            Operation::In(list) => self.is_in(left, &value(list)?)?,
+            Operation::Like(pattern, escape) => self.like(
+                left,
+                &value(pattern)?,
+                escape.as_ref().map(value).transpose()?.as_ref(),
+            )?,
+            Operation::IsNull => Some(left.is_unknown()),
+            Operation::IsMissing => Some(matches!(left, Value::Missing)),
+            Operation::Is(truth) => Some(left.to_bool() == Some(*truth)),
+            Operation::Concatenate(right) => return self.concatenate(left, &value(right)?),
+            Operation::Arithmetic(how, right) => match number(left)?.zip(number(&value(right)?)?) {
+                Some((left, right)) => return how.apply(left, right).map(Value::Number),
+                None => None,
+            },
+        };
+        Ok(logical(holds))
+    }
+
+    /// What a path finds: a list, if it has a wildcard.
+    pub(super) fn follow(&self, path: &Path, record: Record<'_>) -> Result<Value> {
+        let mut value = match (record, &path.column) {
+            (Record::Value(value), None) => value.clone(),
+            (Record::Value(value), Some((_, name))) => self.field(value, name)?,
+            (Record::Csv(row), Some((column, _))) => match row.column(*column) {
+                Some(text) => self.new_text(text)?,
+                None => Value::Missing,
+            },
+            (Record::Csv(row), None) => {
+                let fields = row.fields();
+                self.spend(
+                    fields
+                        .iter()
+                        .map(|(_, value)| 3 * size_of::<Field>() + weight(value) * STEPS_PER_NEW_BYTE)
+                        .sum(),
+                )?;
+                Value::Object(fields)
+            }
+        };
+        let mut is_many = false;
+        for step in &path.rest {
+            let is_wildcard = matches!(step, Step::AllItems | Step::AllFields);
+            value = match &value {
+                Value::List(items) if is_many => {
+                    let mut found = Vec::new();
+                    for item in items.iter() {
+                        match self.step(item, step)? {
+                            Value::List(inner) if is_wildcard => found.extend_from_slice(&inner),
+                            Value::Missing => {}
+                            one => found.push(one),
+                        }
+                    }
+                    self.new_list(found)?
+                }
+                one => self.step(one, step)?,
+            };
+            is_many |= is_wildcard;
+        }
+        Ok(value)
+    }
+
+    fn step(&self, value: &Value, step: &Step) -> Result<Value> {
+        self.spend(1)?;
+        match (value, step) {
+            (_, Step::Field(name)) => self.field(value, name),
+            (Value::List(items), Step::Index(index)) => {
+                Ok(items.get(*index).cloned().unwrap_or(Value::Missing))
+            }
+            (Value::Missing, _) | (_, Step::Index(_)) => Ok(Value::Missing),
+            (Value::List(_), Step::AllItems) => Ok(value.clone()),
+            (Value::Object(fields), Step::AllFields) => {
+                self.new_list(fields.iter().map(|(_, value)| value.clone()).collect())
+            }
+            _ => self.new_list(vec![value.clone()]),
+        }
+    }
+
+    fn field(&self, value: &Value, name: &Name) -> Result<Value> {
+        let Value::Object(fields) = value else {
+            return Ok(Value::Missing);
+        };
+        // Most names differ in their length or their first bytes.
+        self.spend(fields.len() * (1 + name.text.len() / 8))?;
+        let found = name.find(fields.iter().map(|(name, _)| name))?;
+        Ok(found.map_or(Value::Missing, |index| fields[index].1.clone()))
+    }
+
+    fn new_text(&self, text: &str) -> Result<Value> {
+        self.spend(text.len() * STEPS_PER_NEW_BYTE)?;
+        Ok(Value::Text(text.into()))
+    }
+
+    fn new_list(&self, items: Vec<Value>) -> Result<Value> {
+        self.spend(items.len() * size_of::<Value>() * STEPS_PER_NEW_BYTE)?;
+        Ok(Value::List(items.into()))
+    }
+
+    fn spend(&self, steps: usize) -> Result<()> {
+        let left = self.steps_left.get().checked_sub(steps).ok_or_else(|| {
+            Code::ExpressionTooLong
+                .error("The statement is too much work for this record. Use fewer functions or simpler patterns on long values.")
+        })?;
+        self.steps_left.set(left);
+        Ok(())
+    }
+}
+
+/// Steps that it takes to look at a value, without those inside it.
+fn weight(value: &Value) -> usize {
+    match value {
+        Value::Text(text) => 1 + text.len(),
+        // Comparing one may take big integers.
+        Value::Number(Number::Decimal(_)) => 128,
+        _ => 1,
+    }
+}
+
+/// `OR` if `decisive` is true, else `AND`. The right side is not computed where the left decides.
+fn connect(
+    decisive: bool,
+    left: Option<bool>,
+    right: impl FnOnce() -> Result<Option<bool>>,
+) -> Result<Option<bool>> {
+    if left == Some(decisive) {
+        return Ok(left);
+    }
+    let right = right()?;
+    Ok(if right == Some(decisive) {
+        right
+    } else {
+        left.and(right)
+    })
+}
+
+fn logical(truth: Option<bool>) -> Value {
+    truth.map_or(Value::Null, Value::Bool)
+}
+
+fn truth(value: &Value) -> Result<Option<bool>> {
+    needed(value, value.to_bool(), "TRUE or FALSE")
+}
+
+fn number(value: &Value) -> Result<Option<Number>> {
+    needed(value, value.to_number(), "a number")
+}
+
+/// What a value was converted to without a `CAST`. Empty text, which is how CSV leaves a value out, is unknown.
+fn needed<T>(value: &Value, converted: Option<T>, what: &str) -> Result<Option<T>> {
+    match value {
+        _ if converted.is_some() || value.is_unknown() => Ok(converted),
+        Value::Text(text) if text.trim().is_empty() => Ok(None),
+        _ => Err(wrong_type(value, what)),
+    }
+}
+
+fn wrong_type(value: &Value, what: &str) -> Error {
+    let code = if matches!(value, Value::Text(_)) {
+        Code::CastFailed
+    } else {
+        Code::IncorrectSqlFunctionArgumentType
+    };
+    code.error(format!("Expected {what}, but found {}.", value.describe()))
+}
