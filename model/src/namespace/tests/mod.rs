@@ -9,6 +9,7 @@ mod levels;
 mod listing;
 mod listing_uploads;
 mod location;
+mod locks;
 mod lost;
 mod objects;
 mod parts;

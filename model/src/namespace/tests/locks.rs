@@ -1,0 +1,87 @@
+//! Retentions under clocks that are right and wrong.
+
+use super::world::{ROOT, World};
+use crate::cluster_time::{ClusterTime, WallTime};
+use crate::command::{Command, DeleteObject, Reply, SessionCommand};
+use crate::fat::account::DAY_MS;
+use crate::ids::{VersionId, VersionName};
+use crate::namespace::bucket;
+use crate::namespace::lock::{
+    BucketLock, CLUSTER_TIME_LAG_MS, ChangeLock, LockChange, LockCommand, LockProblem, Mode, Period, Removal,
+    Retention,
+};
+use crate::namespace::rows::Versioning;
+use crate::rejection::Rejection;
+
+/// A version that is retained for a day, and the date at which that ends.
+fn retained() -> (World, VersionId, WallTime) {
+    let mut world = World::upgraded();
+    world.set_versioning(Versioning::Enabled);
+    let lock = BucketLock {
+        default: Some((Mode::Compliance, Period::Days(1))),
+    };
+    world.done(SessionCommand::Lock(LockCommand::Configure {
+        actor: ROOT,
+        bucket: world.bucket,
+        lock,
+    }));
+    let row = bucket::by_index(&world.rows, &world.bucket.bucket.0.to_be_bytes());
+    world.bucket.settings_version = row.expect("the bucket").settings_version;
+    let version = world.put("deed", 1, 10);
+    let stored = world.object("deed").expect("the object").version.modified;
+    (world, version, WallTime(stored.0 + DAY_MS))
+}
+
+fn is_deleted(world: &mut World, version: VersionId, now: WallTime) -> bool {
+    let delete = DeleteObject {
+        now,
+        ..world.deletion("deed", Some(VersionName::Id(version)))
+    };
+    match world.submit(SessionCommand::Lock(LockCommand::DeleteBypassing(delete))) {
+        Reply::Deleted { existed: true, .. } => true,
+        Reply::Refused(Rejection::Lock(LockProblem::Retained { .. })) => false,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn pass_time(world: &mut World, to_ms: u64) {
+    world.run(&Command::Tick {
+        to: ClusterTime(to_ms),
+    });
+    world.open_session();
+}
+
+#[test]
+fn a_retention_ends_when_its_date_has_come_and_its_time_has_passed() {
+    let (mut world, version, until) = retained();
+    pass_time(&mut world, DAY_MS - CLUSTER_TIME_LAG_MS - 1);
+    assert!(!is_deleted(&mut world, version, WallTime(u64::MAX)));
+    pass_time(&mut world, DAY_MS - CLUSTER_TIME_LAG_MS);
+    assert!(!is_deleted(&mut world, version, WallTime(until.0 - 1)));
+    assert!(is_deleted(&mut world, version, until));
+}
+
+#[test]
+fn setting_it_again_under_a_clock_that_is_ahead_does_not_shorten_it() {
+    let (mut world, version, until) = retained();
+    let ahead = WallTime(until.0 + DAY_MS);
+    for (wanted, is_taken) in [
+        (Some(Mode::Compliance), true),
+        (Some(Mode::Governance), false),
+        (None, false),
+    ] {
+        let change =
+            LockChange::Retention(wanted.map(|mode| Retention::new(mode, ahead)), Removal::at(ahead));
+        let asked = ChangeLock {
+            actor: ROOT,
+            bucket: world.bucket,
+            key: "deed".to_owned(),
+            version: None,
+            seen: None,
+            change,
+        };
+        let reply = world.submit(SessionCommand::Lock(LockCommand::Change(asked)));
+        assert_eq!(matches!(reply, Reply::Changed { .. }), is_taken, "{reply:?}");
+        assert!(!is_deleted(&mut world, version, WallTime(u64::MAX)));
+    }
+}
