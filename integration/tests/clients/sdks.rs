@@ -62,3 +62,8 @@ async fn pyarrow_writes_and_reads_parquet_datasets() -> anyhow::Result<()> {
     let test = "pyarrow_writes_and_reads_parquet_datasets";
     run_program(test, "python", &["parquet.py"]).await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn boto3_appends_and_renames() -> anyhow::Result<()> {
+    run_program("boto3_appends_and_renames", "python", &["features/edits.py"]).await
+}

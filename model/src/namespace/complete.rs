@@ -177,7 +177,7 @@ fn check_part<R: Read>(
 }
 
 /// Writes the slice's extents as pages of which the first begins at `page_start`, and counts them.
-fn add_pages<R: Read>(
+pub(super) fn add_pages<R: Read>(
     step: &mut Step<'_, R>,
     manifest: ManifestId,
     row: &mut ManifestRow,
@@ -207,7 +207,7 @@ fn add_pages<R: Read>(
 }
 
 /// Writes where the slice's parts are, and counts them.
-fn add_parts<R: Read>(
+pub(super) fn add_parts<R: Read>(
     step: &mut Step<'_, R>,
     manifest: ManifestId,
     row: &mut ManifestRow,

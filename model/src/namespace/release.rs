@@ -113,7 +113,10 @@ pub(crate) fn refer_manifest<R: Read>(step: &mut Step<'_, R>, manifest: Manifest
 }
 
 /// The row of a manifest that has references.
-fn referred_manifest<R: Read>(step: &Step<'_, R>, manifest: ManifestId) -> Result<ManifestRow, StoreError> {
+pub(super) fn referred_manifest<R: Read>(
+    step: &Step<'_, R>,
+    manifest: ManifestId,
+) -> Result<ManifestRow, StoreError> {
     step.row::<ManifestRow>(Column::Manifests, &keys::manifest(manifest))?
         .filter(|row| row.references > 0)
         .ok_or_else(|| StoreError::Inconsistent(format!("{manifest} is referred to but has no references")))

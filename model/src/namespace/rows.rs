@@ -355,7 +355,7 @@ pub struct BlobRow {
     pub chunk_bytes: u64,
 }
 
-/// An immutable list of extents; its pages are rows of up to `limits::EXTENTS_PER_PAGE`.
+/// A list of extents that can only grow at its end, while one version has it; its pages are rows of up to `limits::EXTENTS_PER_PAGE`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ManifestRow {
     /// References to it; 0 while under construction.

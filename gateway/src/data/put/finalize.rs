@@ -100,12 +100,9 @@ pub struct StoredPart {
     pub modified: WallTime,
 }
 
-impl Finish for ObjectFinish {
-    type Done = Stored;
-    const MAY_INLINE: bool = true;
-
-    fn command(&self, class: &str, random: u64, now: WallTime, body: Body) -> SessionCommand {
-        SessionCommand::FinalizeObject(FinalizeObject {
+impl ObjectFinish {
+    pub(crate) fn finalize(&self, class: &str, random: u64, now: WallTime, body: Body) -> FinalizeObject {
+        FinalizeObject {
             actor: self.actor,
             bucket: self.bucket,
             key: self.key.clone(),
@@ -117,7 +114,16 @@ impl Finish for ObjectFinish {
             class: class.to_owned(),
             metadata: self.metadata.clone(),
             body,
-        })
+        }
+    }
+}
+
+impl Finish for ObjectFinish {
+    type Done = Stored;
+    const MAY_INLINE: bool = true;
+
+    fn command(&self, class: &str, random: u64, now: WallTime, body: Body) -> SessionCommand {
+        SessionCommand::FinalizeObject(self.finalize(class, random, now, body))
     }
 
     fn settings(&self) -> (Actor, BucketRef) {

@@ -1,23 +1,82 @@
-//! Renaming and appending.
+//! Renaming objects and appending to them, in buckets that never kept old versions: where versions are kept, they do not change.
 
-use crate::command::Reply;
+mod append;
+mod rename;
+
+pub use append::Append;
+pub use rename::{RENAMES_MAX, Rename, Renamed, fingerprint};
+
+use crate::command::{Actor, BucketRef, Reply};
 use crate::ids::SessionId;
+use crate::namespace::authority;
+use crate::namespace::rows::{BucketRow, Content, VersionEntry, VersionRow, Versioning};
+use crate::namespace::successor::{Cleared, Target};
+use crate::rejection::Rejection;
 use crate::step::{Step, Stop};
-use crate::store::Read;
+use crate::store::{Read, StoreError};
 use serde::{Deserialize, Serialize};
 
-/// Changes.
+/// Changes of objects that are there.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum EditCommand {}
+pub enum EditCommand {
+    /// Gives objects other keys. Answers `Reply::Done`.
+    Rename(Box<Rename>),
+    /// Adds bytes at the end of an object. Answers `Reply::Stored`.
+    Append(Box<Append>),
+}
 
-/// Why a change was refused.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum EditProblem {}
+/// Why such a change was refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum EditProblem {
+    /// Versioning is enabled or suspended.
+    #[error("the bucket keeps old versions")]
+    Versioned,
+    /// More is to be renamed than one command can.
+    #[error("too many objects")]
+    TooManyObjects,
+    /// The object is not the one any more to which bytes were to be added.
+    #[error("the object has changed")]
+    WrongOffset,
+    /// The object cannot have another part.
+    #[error("too many parts")]
+    TooManyParts,
+}
+
+impl From<EditProblem> for Stop {
+    fn from(problem: EditProblem) -> Self {
+        Rejection::Edit(problem).into()
+    }
+}
 
 pub(crate) fn decide<R: Read>(
-    _step: &mut Step<'_, R>,
-    _session: SessionId,
+    step: &mut Step<'_, R>,
+    session: SessionId,
     command: &EditCommand,
 ) -> Result<Reply, Stop> {
-    match *command {}
+    match command {
+        EditCommand::Rename(asked) => rename::rename(step, asked),
+        EditCommand::Append(asked) => append::append(step, session, asked),
+    }
+}
+
+fn unversioned(rows: &impl Read, actor: Actor, bucket: BucketRef) -> Result<BucketRow, Stop> {
+    let row = authority::check_bucket(rows, bucket)?;
+    authority::check_actor(rows, actor)?;
+    if row.versioning != Versioning::Off {
+        return Err(EditProblem::Versioned.into());
+    }
+    Ok(row)
+}
+
+/// Takes the key's version away without releasing its content, which another version takes over.
+fn clear_keeping_content<'a, R: Read>(
+    step: &mut Step<'_, R>,
+    target: Target<'a>,
+    row: &VersionRow,
+) -> Result<Cleared<'a>, StoreError> {
+    let without_content = VersionRow {
+        content: Content::Empty,
+        ..row.clone()
+    };
+    target.clear(step, Some(&VersionEntry::Object(Box::new(without_content))))
 }

@@ -40,6 +40,8 @@ pub struct Extras {
     pub redirect: Option<String>,
     /// How its replication stands.
     pub replication: Option<ObjectReplication>,
+    /// Names the request that gave it its key.
+    pub renamed_by: Option<[u8; 16]>,
 }
 
 static NO_EXTRAS: Extras = Extras {
@@ -49,6 +51,7 @@ static NO_EXTRAS: Extras = Extras {
     legal_hold: None,
     redirect: None,
     replication: None,
+    renamed_by: None,
 };
 
 impl Metadata {

@@ -126,6 +126,22 @@ impl CopySource {
 }
 
 fn source_conditions(head: &Head<'_>) -> Result<ReadConditions> {
+    conditions_named(
+        head,
+        [
+            "x-amz-copy-source-if-match",
+            "x-amz-copy-source-if-none-match",
+            "x-amz-copy-source-if-modified-since",
+            "x-amz-copy-source-if-unmodified-since",
+        ],
+    )
+}
+
+/// Conditions on a source, from the headers of these names.
+pub(super) fn conditions_named(
+    head: &Head<'_>,
+    [if_match, if_none_match, if_modified_since, if_unmodified_since]: [&'static str; 4],
+) -> Result<ReadConditions> {
     let etags = |name: &'static str, keep_weak| -> Result<Option<ETagCondition>> {
         head.amz(name)?
             .map(|text| ETagCondition::parse(name, text, keep_weak))
@@ -140,10 +156,10 @@ fn source_conditions(head: &Head<'_>) -> Result<ReadConditions> {
             .ok_or_else(|| S3Error::argument(name, text, "The date is not in the form of HTTP."))
     };
     Ok(ReadConditions {
-        if_match: etags("x-amz-copy-source-if-match", false)?,
-        if_none_match: etags("x-amz-copy-source-if-none-match", true)?,
-        if_modified_since: date("x-amz-copy-source-if-modified-since")?,
-        if_unmodified_since: date("x-amz-copy-source-if-unmodified-since")?,
+        if_match: etags(if_match, false)?,
+        if_none_match: etags(if_none_match, true)?,
+        if_modified_since: date(if_modified_since)?,
+        if_unmodified_since: date(if_unmodified_since)?,
         if_range: None,
     })
 }

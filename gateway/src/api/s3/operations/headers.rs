@@ -34,6 +34,9 @@ pub(super) const EVENT_HOLD: &[RefusedHeader] = &[
     always("x-amz-object-lock-event-hold-duration-years"),
 ];
 
+/// A part of an object in place of the whole.
+pub(super) const CONTENT_RANGE: &[RefusedHeader] = &[always("content-range")];
+
 /// Bytes that are to be written into an object.
 pub(super) const INTO_OBJECT: &[RefusedHeader] =
     &[always("content-range"), always("x-amz-write-offset-bytes")];

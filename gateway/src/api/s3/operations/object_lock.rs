@@ -171,13 +171,18 @@ impl AskedLock {
         })
     }
 
+    /// Whether it protects the object at all.
+    pub(super) fn locks(&self) -> bool {
+        self.retention.is_some() || self.legal_hold == Some(true)
+    }
+
     pub(super) async fn apply(
         &self,
         call: &Call<'_>,
         bucket: &Bucket,
         metadata: &mut Metadata,
     ) -> Result<()> {
-        if self.retention.is_some() || self.legal_hold == Some(true) {
+        if self.locks() {
             call.require_level(FEATURES_LEVEL, "Object lock").await?;
             require_enabled(call, bucket).await?;
             check_future(call, UNTIL, self.retention)?;

@@ -1,15 +1,308 @@
-//! Operations of rename.
+//! RenameObject, of one object or of all under a prefix. Conditions and policies are judged here on what was read; the command is
+//! refused if any of that has changed, and then all is read and judged again.
 
-use super::operation::Operation;
+use super::copy_source::{conditions_named, made};
+use super::operation::Here::Partly;
+use super::operation::{Handler, Operation, Work, answer_bodiless};
+use super::read::object_name;
+use crate::api::limits::DELETES_IN_FLIGHT;
+use crate::api::s3::call::Call;
+use crate::api::s3::call::authorize::{Caller, DELETE, Need, Needs, READ, Stored};
+use crate::api::s3::call::convert::{etag, time};
+use crate::api::s3::conditions::{ReadConditions, ReadVerdict, WriteCondition};
+use crate::api::s3::error::{ErrorCode, Result, S3Error};
+use crate::api::s3::requests::{bucket, key};
 use crate::api::s3::route::Verb::Put;
+use crate::api::s3::tagging::Tags;
+use crate::api::s3::{Head, Reply, percent};
+use crate::data::put::PutError;
+use crate::data::settings::{Bucket, bucket_ref};
+use crate::error::Error;
+use crate::policy::Action;
+use futures::{StreamExt as _, TryStreamExt as _};
+use http::StatusCode;
+use std::sync::Arc;
+use ullage_model::limits::KEY_BYTES_MAX;
+use ullage_model::namespace::FEATURES_LEVEL;
+use ullage_model::namespace::edit::{EditProblem, RENAMES_MAX, Rename, Renamed, fingerprint};
+use ullage_model::namespace::rows::{CannedAcl, VersionRow, Versioning};
+use ullage_model::rejection::Rejection;
+use ullage_model::wire::metad::ListRequest;
 
-pub(super) const OPERATIONS: &[Operation] = &[Operation::new("RenameObject", Put.object(&["renameObject"]))];
+pub(super) const OPERATIONS: &[Operation] = &[Operation {
+    here: Partly(
+        "[below](#renaming-and-appending); conditions on source and destination, client tokens, whole prefixes; not where versions are kept",
+    ),
+    headers: &[SCOPE],
+    conditional: true,
+    work: Work::Handler(&Handler {
+        read: RenameObject::read,
+        // The rest depends on the objects.
+        needs: |it| Needs::of_object(Action::PutObject, &it.bucket, &it.to),
+        perform: |call, body, it| answer_bodiless(body, rename(call, it)),
+    }),
+    ..Operation::new("RenameObject", Put.object(&["renameObject"]))
+}];
 
-impl From<&ullage_model::namespace::edit::EditProblem> for crate::api::s3::S3Error {
-    fn from(problem: &ullage_model::namespace::edit::EditProblem) -> Self {
-        Self::new(
-            crate::api::s3::error::ErrorCode::InvalidRequest,
-            problem.to_string(),
-        )
+const SOURCE: &str = "x-amz-rename-source";
+/// With the value `prefix`: source and destination are prefixes.
+const SCOPE: &str = "x-ullage-rename";
+
+type Attempt<T> = std::result::Result<T, PutError<S3Error>>;
+
+#[derive(Debug)]
+struct RenameObject {
+    bucket: String,
+    from: String,
+    to: String,
+    is_prefix: bool,
+    of_source: ReadConditions,
+    of_destination: ReadConditions,
+    client_token: Option<String>,
+}
+
+impl RenameObject {
+    fn read(head: &Head<'_>) -> Result<Self> {
+        let (bucket, to) = (bucket(head)?, key(head)?);
+        let text = head.amz(SOURCE)?.unwrap_or_default();
+        let wrong = |message| S3Error::argument(SOURCE, text, message);
+        let path = percent::decode_path(text).ok_or_else(|| wrong("The source must be URL encoded"))?;
+        let path = path.strip_prefix('/').unwrap_or(&path);
+        // Clients send the key with and without its bucket.
+        let from = path
+            .strip_prefix(&format!("{bucket}/"))
+            .unwrap_or(path)
+            .to_owned();
+        let is_prefix = match head.header(SCOPE)? {
+            None => false,
+            Some(scope) if scope.eq_ignore_ascii_case("prefix") => true,
+            Some(scope) => return Err(S3Error::argument(SCOPE, scope, "The only word for it is prefix")),
+        };
+        if !(1..=KEY_BYTES_MAX).contains(&from.len()) {
+            return Err(wrong("The source must be a key in the same bucket"));
+        }
+        if from == to || (is_prefix && (from.starts_with(&to) || to.starts_with(&from))) {
+            return Err(wrong(
+                "Source and destination must differ, and neither prefix may begin with the other",
+            ));
+        }
+        Ok(Self {
+            bucket,
+            from,
+            to,
+            is_prefix,
+            of_source: conditions_named(
+                head,
+                [
+                    "x-amz-rename-source-if-match",
+                    "x-amz-rename-source-if-none-match",
+                    "x-amz-rename-source-if-modified-since",
+                    "x-amz-rename-source-if-unmodified-since",
+                ],
+            )?,
+            of_destination: ReadConditions::parse(head)?,
+            client_token: head
+                .amz("x-amz-client-token")?
+                .filter(|it| !it.is_empty())
+                .map(str::to_owned),
+        })
+    }
+
+    /// What a repetition of it by the same caller is known by.
+    fn digest(&self, caller: &Caller) -> Option<[u8; 16]> {
+        let mut hasher = blake3::Hasher::new();
+        hasher.update(&caller.actor.user.0.to_be_bytes());
+        for text in [self.client_token.as_ref()?, &self.from, &self.to] {
+            hasher.update(blake3::hash(text.as_bytes()).as_bytes());
+        }
+        hasher.finalize().as_bytes().first_chunk().copied()
+    }
+}
+
+/// Requires that objects of this bucket can be renamed and appended to; `what` is asked for.
+pub(super) async fn require_editable(call: &Call<'_>, bucket: &Bucket, what: &str) -> Result<()> {
+    call.require_level(FEATURES_LEVEL, what).await?;
+    if bucket.versioning == Versioning::Off {
+        Ok(())
+    } else {
+        Err((&EditProblem::Versioned).into())
+    }
+}
+
+async fn rename(call: &Call<'_>, request: &RenameObject) -> Result<Reply> {
+    made(
+        call,
+        &request.bucket,
+        &WriteCondition::Always,
+        |caller, bucket| {
+            Renaming {
+                call,
+                request,
+                caller,
+                bucket,
+            }
+            .attempt()
+        },
+    )
+    .await?;
+    Ok(Reply::empty(StatusCode::OK))
+}
+
+/// One attempt.
+struct Renaming<'a> {
+    call: &'a Call<'a>,
+    request: &'a RenameObject,
+    caller: Caller,
+    bucket: Arc<Bucket>,
+}
+
+impl Renaming<'_> {
+    async fn attempt(self) -> Attempt<()> {
+        let (call, request) = (self.call, self.request);
+        require_editable(call, &self.bucket, call.operation)
+            .await
+            .map_err(PutError::Refused)?;
+        let digest = request.digest(&self.caller).filter(|_| !request.is_prefix);
+        if digest.is_some()
+            && self
+                .head(&request.to)
+                .await?
+                .is_some_and(|it| it.metadata.extras().renamed_by == digest)
+        {
+            return Ok(());
+        }
+        let judged = futures::stream::iter(self.keys().await?).map(|from| self.judge(from));
+        let rename = Rename {
+            actor: self.caller.actor,
+            bucket: bucket_ref(&self.bucket),
+            objects: judged.buffered(DELETES_IN_FLIGHT).try_collect().await?,
+            emptied: request.is_prefix.then(|| request.from.clone()),
+            request: digest,
+            random: call.shared.random.number(),
+            now: call.store.wall(),
+        };
+        Ok(call.store.rename(rename).await?)
+    }
+
+    async fn head(&self, key: &str) -> Attempt<Option<VersionRow>> {
+        let name = object_name(self.call, &self.bucket, key, None);
+        Ok(self
+            .call
+            .store
+            .head(&self.bucket, &name)
+            .await?
+            .found()
+            .map(|found| found.version))
+    }
+
+    fn no_source(&self) -> PutError<S3Error> {
+        PutError::Refused(S3Error::from(ErrorCode::NoSuchKey).with("Key", &self.request.from))
+    }
+
+    /// The keys that are to be renamed.
+    async fn keys(&self) -> Attempt<Vec<String>> {
+        let from = &self.request.from;
+        if !self.request.is_prefix {
+            return Ok(vec![from.clone()]);
+        }
+        let listing = Need::bucket(Action::ListBucket, &self.bucket.name);
+        self.call
+            .require(&self.caller, &self.bucket, &listing)
+            .map_err(PutError::Refused)?;
+        let asked = ListRequest {
+            bucket: self.bucket.bucket,
+            prefix: from.clone(),
+            delimiter: String::new(),
+            after: None,
+            limit: RENAMES_MAX + 1,
+        };
+        let objects = self.call.store.list(&self.bucket, asked).await?.objects;
+        match objects.len() {
+            0 => Err(self.no_source()),
+            1..=RENAMES_MAX => Ok(objects.into_iter().map(|(key, _)| key).collect()),
+            _ => Err(PutError::Refused((&EditProblem::TooManyObjects).into())),
+        }
+    }
+
+    async fn judge(&self, from: String) -> Attempt<Renamed> {
+        let request = self.request;
+        let to = from.replacen(&request.from, &request.to, 1);
+        if to.len() > KEY_BYTES_MAX {
+            return Err(PutError::Refused(ErrorCode::KeyTooLongError.into()));
+        }
+        let (source, replaced) = match futures::future::try_join(self.head(&from), self.head(&to)).await? {
+            (Some(source), replaced) => (source, replaced),
+            (None, _) if request.is_prefix => return Err(Error::Rejected(Rejection::SourceChanged).into()),
+            (None, _) => return Err(self.no_source()),
+        };
+        self.allow(&from, &to, &source).map_err(PutError::Refused)?;
+        check(&request.of_source, Some(&source), "x-amz-rename-source-")?;
+        check(&request.of_destination, replaced.as_ref(), "")?;
+        Ok(Renamed {
+            from,
+            seen: fingerprint(&source),
+            to,
+            replaces: replaced.map(|it| it.version),
+        })
+    }
+
+    /// The caller must be allowed all that a copy with the same tags and grants, and a delete, would need.
+    fn allow(&self, from: &str, to: &str, source: &VersionRow) -> Result<()> {
+        let (call, bucket, metadata) = (self.call, &self.bucket.name, &source.metadata);
+        call.require_of(
+            &self.caller,
+            &self.bucket,
+            &Need::version(READ, bucket, from, None),
+            metadata,
+        )?;
+        let tags = Tags(metadata.tags.clone());
+        let mut needs = Stored {
+            bucket,
+            key: to,
+            tags: Some(&tags),
+            copy_source: Some(format!("{bucket}/{from}")),
+        }
+        .needs();
+        needs.push(Need::version(DELETE, bucket, from, None));
+        if metadata.acl != CannedAcl::Private || metadata.extras().grants.is_some() {
+            needs.push(Need::object(Action::PutObjectAcl, bucket, to));
+        }
+        needs
+            .iter()
+            .try_for_each(|need| call.require(&self.caller, &self.bucket, need))
+    }
+}
+
+/// Judges conditions, whose headers begin with `prefix`, on an object or on none.
+fn check(conditions: &ReadConditions, object: Option<&VersionRow>, prefix: &str) -> Attempt<()> {
+    let failed = match object.map(|it| conditions.evaluate(&etag(&it.etag), time(it.modified))) {
+        None if conditions.if_match.is_some() => "If-Match",
+        None if conditions.if_modified_since.is_some() => "If-Modified-Since",
+        None | Some(ReadVerdict::Proceed) => return Ok(()),
+        Some(ReadVerdict::PreconditionFailed(name)) => name,
+        Some(ReadVerdict::NotModified) if conditions.if_none_match.is_some() => "If-None-Match",
+        Some(ReadVerdict::NotModified) => "If-Modified-Since",
+    };
+    Err(PutError::Refused(S3Error::precondition(&format!(
+        "{prefix}{failed}"
+    ))))
+}
+
+impl From<&EditProblem> for S3Error {
+    fn from(problem: &EditProblem) -> Self {
+        match problem {
+            EditProblem::Versioned => Self::new(
+                ErrorCode::NotImplemented,
+                "Renaming and appending are not implemented where versioning is or was enabled. Copy and delete the object, or store it again.",
+            ),
+            EditProblem::TooManyObjects => Self::new(
+                ErrorCode::InvalidRequest,
+                format!(
+                    "At most {RENAMES_MAX} objects are renamed at once. Nothing was renamed: name longer prefixes."
+                ),
+            ),
+            EditProblem::WrongOffset => ErrorCode::InvalidWriteOffset.into(),
+            EditProblem::TooManyParts => ErrorCode::TooManyParts.into(),
+        }
     }
 }

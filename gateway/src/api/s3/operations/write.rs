@@ -1,6 +1,7 @@
 //! Operations that bring bytes: PutObject and UploadPart. The body is decoded and verified while the data path
 //! pulls it; what it becomes is said after its last byte, so that a wrong digest changes nothing.
 
+use super::append;
 use super::encryption;
 use super::headers;
 use super::multipart::open_upload;
@@ -82,7 +83,7 @@ pub(crate) const PUT_OBJECT: Operation = Operation {
         "x-amz-storage-class",
         RESERVATION_HEADER,
     ],
-    refuses: &[headers::INTO_OBJECT, headers::EVENT_HOLD],
+    refuses: &[headers::CONTENT_RANGE, headers::EVENT_HOLD],
     conditional: true,
     work: Work::Handler(&Handler {
         read: PutObject::read,
@@ -109,6 +110,8 @@ pub struct PutObject {
     pub storage_class: Option<String>,
     /// To be decided together with the write.
     pub condition: WriteCondition,
+    /// `x-amz-write-offset-bytes`
+    pub offset: Option<u64>,
 }
 
 impl PutObject {
@@ -125,6 +128,7 @@ impl PutObject {
             options: ObjectOptions::read(head)?,
             storage_class: storage_class(head)?,
             condition: WriteCondition::parse(head)?,
+            offset: append::offset(head)?,
         })
     }
 
@@ -166,6 +170,14 @@ pub(super) const DEFAULT_CHECKSUM: ChecksumAlgorithm = ChecksumAlgorithm::Crc64N
 
 /// PutObject.
 async fn put(call: &Call<'_>, body: Body<'_>, request: &PutObject) -> Result<Reply> {
+    match request.offset {
+        // On the heap, as few requests append.
+        Some(offset) => Box::pin(append::append(call, body, request, offset)).await,
+        None => put_whole(call, body, request).await,
+    }
+}
+
+pub(super) async fn put_whole(call: &Call<'_>, body: Body<'_>, request: &PutObject) -> Result<Reply> {
     let (answer, version) = store_object(call, (body.wire, body.plan), request).await?;
     Ok(answer.into_reply().with_version(version))
 }
@@ -176,6 +188,10 @@ pub(super) async fn store_object<S: ByteSource>(
     (source, plan): (&mut S, BodyPlan),
     request: &PutObject,
 ) -> Result<(StoredAnswer, Option<String>)> {
+    // A form that means to append must not replace the object.
+    if request.offset.is_some() {
+        return Err(S3Error::header_not_offered(append::OFFSET));
+    }
     let bucket = call.bucket(&request.bucket).await?;
     let mut metadata = row_metadata(request.headers.clone(), request.tags.clone());
     request
@@ -285,7 +301,7 @@ async fn upload_part(call: &Call<'_>, body: Body<'_>, request: &UploadPart) -> R
         .with_encryption(encryption::describe(&row.metadata, customer_key)))
 }
 
-fn md5_of(digests: &BodyDigests) -> Result<Etag> {
+pub(super) fn md5_of(digests: &BodyDigests) -> Result<Etag> {
     digests
         .md5
         .map(Etag::Md5)

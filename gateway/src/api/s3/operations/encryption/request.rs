@@ -9,6 +9,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use std::collections::BTreeMap;
 use ullage_model::namespace::encryption::CONTEXT_BYTES_MAX;
+use ullage_model::namespace::encryption::ObjectEncryption;
+use ullage_model::namespace::rows::Metadata;
 use zeroize::Zeroizing;
 
 /// How a new object is to be encrypted.
@@ -33,6 +35,16 @@ pub(super) enum Method {
 }
 
 impl AskedEncryption {
+    /// Refuses another kind of encryption than that of the object to which bytes are added.
+    pub(crate) fn check_same(&self, object: &Metadata) -> Result<()> {
+        match (&self.method, &object.extras().encryption) {
+            (Method::Default | Method::Store, None)
+            | (Method::Default | Method::Kms { .. }, Some(ObjectEncryption::Kms(_)))
+            | (Method::Customer(_), Some(ObjectEncryption::Customer { .. })) => Ok(()),
+            _ => Err(ErrorCode::EncryptionTypeMismatch.into()),
+        }
+    }
+
     pub(crate) fn read(head: &Head<'_>) -> Result<Self> {
         let named = given(head, METHOD)?;
         let (key, context) = (given(head, KMS_KEY)?, given(head, CONTEXT)?);

@@ -1,0 +1,265 @@
+//! PutObject with `x-amz-write-offset-bytes`: bytes are added at the end of an object, if that is where the client says.
+
+use super::encryption;
+use super::read::{WHOLE, object_name};
+use super::rename::require_editable;
+use super::write::{DEFAULT_CHECKSUM, PutObject, md5_of, put_whole};
+use crate::api::s3::answer::StoredAnswer;
+use crate::api::s3::call::convert::{etag, object_checksum, row_checksum, row_object_checksum};
+use crate::api::s3::call::errors::{s3_error, write_error};
+use crate::api::s3::call::{Body, Call, quota};
+use crate::api::s3::checksum::{Checksum, ChecksumType, ObjectChecksum};
+use crate::api::s3::conditions::WriteCondition;
+use crate::api::s3::error::{ErrorCode, Result, S3Error};
+use crate::api::s3::io::request_body::{DecodedBody, RequestBody};
+use crate::api::s3::md5::md5;
+use crate::api::s3::{Head, Reply, WantedDigests};
+use crate::data::get::Object;
+use crate::data::put::Upload;
+use crate::data::put::finalize::ObjectFinish;
+use crate::data::put::plan::PutRequest;
+use crate::data::settings::bucket_ref;
+use crate::data::store::edit::AppendFinish;
+use crate::data::store::encryption::Sealing;
+use crate::kek::ObjectKey;
+use bytes::Bytes;
+use ullage_model::command::{Actor, BucketRef, Conditions};
+use ullage_model::namespace::edit::Append;
+use ullage_model::namespace::rows::{Etag, Metadata, VersionRow};
+
+pub(super) const OFFSET: &str = "x-amz-write-offset-bytes";
+const SIZE: &str = "x-amz-object-size";
+
+/// The byte of the object at which the body is to begin, if the request appends.
+pub(super) fn offset(head: &Head<'_>) -> Result<Option<u64>> {
+    let text = head.amz(OFFSET)?.filter(|text| !text.is_empty());
+    text.map(|text| {
+        text.parse()
+            .map_err(|_| S3Error::argument(OFFSET, text, "The offset must be the object's size in bytes"))
+    })
+    .transpose()
+}
+
+pub(super) async fn append(
+    call: &Call<'_>,
+    body: Body<'_>,
+    request: &PutObject,
+    offset: u64,
+) -> Result<Reply> {
+    let bucket = call.bucket(&request.bucket).await?;
+    require_editable(call, &bucket, OFFSET).await?;
+    let added = body
+        .plan
+        .decoded_length()
+        .ok_or(ErrorCode::MissingContentLength)?;
+    let name = object_name(call, &bucket, &request.key, None);
+    let found = call
+        .store
+        .open(&bucket, name, WHOLE)
+        .await
+        .map_err(s3_error)?
+        .found();
+    if !request
+        .condition
+        .holds(found.as_ref().map(|it| etag(&it.version.etag)).as_ref())
+    {
+        return Err(request.condition.refusal(found.is_some()));
+    }
+    let size = offset.saturating_add(added);
+    let reply = match found {
+        None if offset == 0 => create(call, body, request).await?,
+        None => return Err(ErrorCode::NoSuchKey.into()),
+        Some(object) if object.version.bytes != offset => return Err(ErrorCode::InvalidWriteOffset.into()),
+        Some(object) => {
+            check_request(request, &object.version, added)?;
+            encryption::check_not_blocked(&bucket, request.options.encryption.customer_key())?;
+            quota::check(call, &bucket, &request.key, Some(size)).await?;
+            extend(call, body, request, bucket_ref(&bucket), object).await?
+        }
+    };
+    Ok(reply.with_headers([(SIZE, size.to_string())]))
+}
+
+/// The first bytes make the object, unless another request is faster.
+async fn create(call: &Call<'_>, body: Body<'_>, request: &PutObject) -> Result<Reply> {
+    let first = PutObject {
+        condition: WriteCondition::if_absent(),
+        offset: None,
+        ..request.clone()
+    };
+    Box::pin(put_whole(call, body, &first))
+        .await
+        .map_err(|error| match error.code() {
+            ErrorCode::PreconditionFailed => ErrorCode::InvalidWriteOffset.into(),
+            _ => error,
+        })
+}
+
+/// Refuses what the object would not get. Content-Type and its like are ignored: clients send them unasked.
+fn check_request(request: &PutObject, object: &VersionRow, added: u64) -> Result<()> {
+    let options = &request.options;
+    let changes = !request.headers.metadata.is_empty()
+        || !request.tags.0.is_empty()
+        || options.acl.is_given()
+        || options.lock.locks()
+        || options.redirect.is_some()
+        || request
+            .storage_class
+            .as_ref()
+            .is_some_and(|class| *class != object.class);
+    if changes {
+        return Err(S3Error::new(
+            ErrorCode::InvalidRequest,
+            "An append cannot set metadata, tags, grants, a lock, a redirect or another storage class: the object keeps its own.",
+        ));
+    }
+    if added == 0 {
+        return Err(S3Error::new(
+            ErrorCode::InvalidArgument,
+            "Request body cannot be empty when 'write offset' is specified.",
+        ));
+    }
+    options.encryption.check_same(&object.metadata)
+}
+
+async fn extend(
+    call: &Call<'_>,
+    body: Body<'_>,
+    request: &PutObject,
+    bucket: BucketRef,
+    object: Object,
+) -> Result<Reply> {
+    let old = object.version.clone();
+    let customer = request.options.encryption.customer_key();
+    let sealing = encryption::like(call, &old.metadata, customer).await?;
+    let again = sent_again(object, &sealing).await?;
+    let put = PutRequest {
+        class: old.class.clone(),
+        bytes: body.plan.decoded_length().map(|added| added + again.len() as u64),
+        reserved: call.reserved().await?,
+        request_id: call.request_id,
+    };
+    let known = old.checksum.as_ref().and_then(object_checksum);
+    let wanted = WantedDigests {
+        md5: true,
+        checksum: Some(known.map_or(DEFAULT_CHECKSUM, |it| it.checksum.algorithm())),
+    };
+    let mut upload = Appending {
+        call,
+        request,
+        settings: (call.caller.actor, bucket),
+        old: &old,
+        sealing,
+        again,
+        body: DecodedBody::new(body.wire, body.plan, wanted),
+        added: 0,
+    };
+    let stored = call
+        .store
+        .put(&put, &mut upload)
+        .await
+        .map_err(|error| write_error(error, &WriteCondition::Always))?;
+    // Clients compare the checksum with that of what they sent.
+    let answer = StoredAnswer {
+        headers: encryption::describe(&old.metadata, customer),
+        etag: etag(&stored.etag),
+        checksum: upload.body.digests()?.checksum,
+    };
+    Ok(answer.into_reply())
+}
+
+/// The bytes of an object that is so small that it is stored again whole; none of any other.
+async fn sent_again(mut object: Object, sealing: &Sealing) -> Result<Bytes> {
+    let (mut all, bytes) = (Vec::new(), object.version.bytes);
+    if bytes > 0 && Append::rewrites(&object.version) {
+        if let Some(key) = sealing.key() {
+            object.unlock(key.clone());
+        }
+        let mut stream = object.read(0, bytes);
+        while let Some(some) = stream.next().await.map_err(s3_error)? {
+            all.extend_from_slice(&some);
+        }
+    }
+    Ok(all.into())
+}
+
+/// A body on its way to the end of an object.
+struct Appending<'a> {
+    call: &'a Call<'a>,
+    request: &'a PutObject,
+    settings: (Actor, BucketRef),
+    old: &'a VersionRow,
+    sealing: Sealing,
+    /// What goes before the body.
+    again: Bytes,
+    body: DecodedBody<'a, RequestBody>,
+    /// Bytes of the body so far.
+    added: u64,
+}
+
+impl Appending<'_> {
+    /// The checksum of the whole, where it follows from those of its two parts: of CRCs of one kind.
+    fn whole_checksum(&self, added: &Checksum) -> Option<ObjectChecksum> {
+        let before = object_checksum(self.old.checksum.as_ref()?)
+            .filter(|it| it.kind() == ChecksumType::FullObject)?;
+        ObjectChecksum::of_parts(
+            ChecksumType::FullObject,
+            &[(before.checksum, self.old.bytes), (*added, self.added)],
+        )
+    }
+}
+
+impl Upload for Appending<'_> {
+    type Finish = AppendFinish;
+    type Refusal = S3Error;
+
+    fn object_key(&self) -> Option<&ObjectKey> {
+        self.sealing.key()
+    }
+
+    async fn next(&mut self) -> Result<Option<Bytes>> {
+        if !self.again.is_empty() {
+            return Ok(Some(std::mem::take(&mut self.again)));
+        }
+        let next = self.body.next().await?;
+        self.added += next.as_ref().map_or(0, Bytes::len) as u64;
+        Ok(next)
+    }
+
+    async fn finish(&mut self, stale: bool) -> Result<AppendFinish> {
+        let digests = self.body.digests()?;
+        if stale {
+            let (caller, bucket) = self.call.decide_anew(&self.request.bucket).await?;
+            self.settings = (caller.actor, bucket_ref(&bucket));
+        }
+        let checksum = digests.checksum.as_ref();
+        let whole = ObjectFinish {
+            actor: self.settings.0,
+            bucket: self.settings.1,
+            key: self.request.key.clone(),
+            conditions: Conditions::default(),
+            etag: next_etag(self.old, md5_of(&digests)?),
+            checksum: checksum
+                .and_then(|it| self.whole_checksum(it))
+                .as_ref()
+                .map(row_object_checksum),
+            metadata: Metadata::default(),
+        };
+        Ok(AppendFinish {
+            to: self.old.version,
+            whole,
+            checksum: checksum.map(row_checksum),
+        })
+    }
+}
+
+/// In the form of an object of parts, by which clients know that it is no MD5 of the bytes.
+fn next_etag(old: &VersionRow, added: Etag) -> Etag {
+    let digest = |(Etag::Md5(digest) | Etag::Multipart(digest, _))| digest;
+    let parts = match old.etag {
+        _ if Append::rewrites(old) => 1,
+        Etag::Md5(_) => 2,
+        Etag::Multipart(_, parts) => parts.saturating_add(1),
+    };
+    Etag::Multipart(md5(&[digest(old.etag), digest(added)].concat()), parts)
+}

@@ -1,0 +1,191 @@
+//! Appending: the new bytes become one more part of the object's manifest.
+//!
+//! A manifest that is the object's alone grows in place. What it had stays as it is, so reads that have begun go on. Manifests hold
+//! no inlined bytes: an object that is so small is sent again whole, with the new bytes behind it.
+
+use super::{EditProblem, clear_keeping_content, unversioned};
+use crate::command::{FinalizeObject, Reply};
+use crate::fat::cluster;
+use crate::ids::{ManifestId, SessionId, VersionId};
+use crate::limits::{EXTENTS_PER_PAGE, LIST_PAGE_KEYS_MAX, PARTS_PER_UPLOAD};
+use crate::namespace::complete::{add_pages, add_parts};
+use crate::namespace::outbox::{self, Event};
+use crate::namespace::rows::{Checksum, Content, ManifestRow, ObjectPart, VersionRow};
+use crate::namespace::successor::Target;
+use crate::namespace::{bounds, finalize, keys, locate, parts, release, version};
+use crate::rejection::Rejection;
+use crate::step::{Step, Stop};
+use crate::store::{Column, Read};
+use serde::{Deserialize, Serialize};
+use std::ops::ControlFlow;
+
+/// Most extents, and parts, of a manifest that is copied because other objects have it too: a row changes for each extent.
+const COPIED_MAX: usize = LIST_PAGE_KEYS_MAX;
+
+/// See [`super::EditCommand::Append`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Append {
+    /// The version that grows.
+    pub to: VersionId,
+    /// The new bytes, behind the old ones if [`Append::rewrites`] says so, with entity tag and checksum of the whole. Its metadata
+    /// and conditions are not looked at: the object keeps its own, and is the one named.
+    pub finalize: FinalizeObject,
+    /// Checksum of the new bytes.
+    pub checksum: Option<Checksum>,
+}
+
+impl Append {
+    /// Whether the body of an append to this version must begin with the version's own bytes.
+    #[must_use]
+    pub fn rewrites(version: &VersionRow) -> bool {
+        version.content == Content::Empty || version.content.is_inlined()
+    }
+}
+
+pub(super) fn append<R: Read>(
+    step: &mut Step<'_, R>,
+    session: SessionId,
+    asked: &Append,
+) -> Result<Reply, Stop> {
+    let new = &asked.finalize;
+    bounds::check_key(&new.key)?;
+    bounds::check_checksum(step.level, new.checksum.as_ref())?;
+    bounds::check_checksum(step.level, asked.checksum.as_ref())?;
+    let bucket = unversioned(step, new.actor, new.bucket)?;
+    let found = version::only(step, bucket.bucket, &new.key)?;
+    let old = *found
+        .filter(|row| row.version == asked.to)
+        .ok_or(EditProblem::WrongOffset)?;
+    if old.class != new.class {
+        return Err(Rejection::Placement("the object has changed its class".to_owned()).into());
+    }
+    let target = Target::find(step, &bucket, &new.key)?;
+    let cleared = if Append::rewrites(&old) {
+        target.clear_all(step)?
+    } else {
+        clear_keeping_content(step, target, &old)?
+    };
+    let body = finalize::store_body(step, session, &new.class, &new.body)?;
+    let (bytes, content) = if Append::rewrites(&old) {
+        (body.extent().map_or(0, |extent| extent.bytes), body)
+    } else {
+        let mut manifest = Growing::of(step, &old)?;
+        manifest.add(step, &body, asked.checksum.clone())?;
+        step.put(Column::Manifests, keys::manifest(manifest.id), &manifest.row);
+        (manifest.row.bytes, Content::Manifest(manifest.id))
+    };
+    let version = VersionId {
+        order: step.at.index,
+        random: new.random,
+    };
+    cleared.put(
+        step,
+        VersionRow {
+            version,
+            bytes,
+            etag: new.etag,
+            modified: new.now,
+            checksum: new.checksum.clone(),
+            content,
+            ..old
+        },
+    )?;
+    let change = outbox::Change {
+        key: &new.key,
+        version: None,
+        event: Event::Put,
+        user: Some(new.actor.user),
+        now: Some(new.now),
+    };
+    outbox::record(step, &bucket, &change)?;
+    Ok(Reply::Stored {
+        version,
+        name: None,
+        etag: new.etag,
+        checksum: new.checksum.clone(),
+    })
+}
+
+/// A manifest that one version has alone.
+struct Growing {
+    id: ManifestId,
+    row: ManifestRow,
+}
+
+impl Growing {
+    /// One with the bytes of `version`, whose reference to them it takes over.
+    fn of<R: Read>(step: &mut Step<'_, R>, version: &VersionRow) -> Result<Self, Stop> {
+        let Content::Manifest(id) = version.content else {
+            let mut new = Self::empty(step)?;
+            new.add(step, &version.content, version.checksum.clone())?;
+            return Ok(new);
+        };
+        let row = release::referred_manifest(step, id)?;
+        if row.references == 1 {
+            return Ok(Self { id, row });
+        }
+        if row.extents.max(row.parts) as usize > COPIED_MAX {
+            return Err(EditProblem::TooManyParts.into());
+        }
+        let mut extents = Vec::new();
+        locate::manifest_extents(step, id, 0, |_, extent| {
+            extents.push(extent.clone());
+            Ok(ControlFlow::Continue(()))
+        })?;
+        for extent in &extents {
+            release::refer(step, extent.blob)?;
+        }
+        let mut new = Self::empty(step)?;
+        new.row.bytes = row.bytes;
+        add_pages(step, new.id, &mut new.row, 0, &extents)?;
+        for some in parts::page(step, id, 0, COPIED_MAX)?.0.chunks(EXTENTS_PER_PAGE) {
+            add_parts(step, new.id, &mut new.row, some.to_vec())?;
+        }
+        release::content(step, &version.content)?;
+        Ok(new)
+    }
+
+    fn empty<R: Read>(step: &mut Step<'_, R>) -> Result<Self, Stop> {
+        Ok(Self {
+            id: ManifestId(cluster::mint(step, |counters| &mut counters.manifest)?),
+            row: ManifestRow {
+                references: 1,
+                extents: 0,
+                parts: 0,
+                bytes: 0,
+                building: None,
+            },
+        })
+    }
+
+    /// Takes over content of one extent as its next part.
+    fn add<R: Read>(
+        &mut self,
+        step: &mut Step<'_, R>,
+        content: &Content,
+        checksum: Option<Checksum>,
+    ) -> Result<(), Stop> {
+        let Some(extent) = content.extent().filter(|_| !content.is_inlined()) else {
+            return Err(Rejection::Invalid("appended bytes must lie at vendors".to_owned()).into());
+        };
+        if self.row.parts >= PARTS_PER_UPLOAD {
+            return Err(EditProblem::TooManyParts.into());
+        }
+        if matches!(content, Content::Single(_)) {
+            release::share(step, extent)?;
+        }
+        let offset = self.row.bytes;
+        self.row.bytes = offset.saturating_add(extent.bytes);
+        add_pages(step, self.id, &mut self.row, offset, std::slice::from_ref(extent))?;
+        add_parts(
+            step,
+            self.id,
+            &mut self.row,
+            vec![ObjectPart {
+                offset,
+                bytes: extent.bytes,
+                checksum,
+            }],
+        )
+    }
+}
