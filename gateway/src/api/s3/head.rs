@@ -88,11 +88,19 @@ impl<'a> Head<'a> {
     /// InvalidRequest for a head that two readers could understand
     /// differently (Host, Content-Length, Transfer-Encoding).
     pub fn parse(parts: &'a request::Parts, endpoint: &Endpoint) -> Result<Self> {
+Self::with_query(parts, endpoint, parts.uri.query().unwrap_or(""))
+}
+
+/// As [`Head::parse`], as if there were no query.
+pub(crate) fn parse_without_query(parts: &'a request::Parts, endpoint: &Endpoint) -> Result<Self> {
+Self::with_query(parts, endpoint, "")
+}
+
+fn with_query(parts: &'a request::Parts, endpoint: &Endpoint, raw_query: &'a str) -> Result<Self> {
         check_header_bounds(&parts.headers)?;
         let host = host(parts)?;
         let (content_length, transfer_chunked) = framing(&parts.headers)?;
         let raw_path = parts.uri.path();
-        let raw_query = parts.uri.query().unwrap_or("");
         if raw_path.len() + raw_query.len() > limits::TARGET_BYTES_MAX {
             return Err(ErrorCode::RequestHeaderSectionTooLarge.into());
         }

@@ -123,7 +123,7 @@ pub(crate) async fn add_headers(store: &Store, endpoint: &Endpoint, parts: &Part
     let Some(origin) = CrossOrigin::of(&parts.headers) else {
         return;
     };
-    let Ok(head) = Head::parse(parts, endpoint) else {
+    let Ok(head) = Head::parse_without_query(parts, endpoint) else {
         return;
     };
     let Some(name) = head.bucket().filter(|name| check_bucket_name(name).is_ok()) else {

@@ -9,24 +9,27 @@ pub(super) mod attributes;
 mod bucket_documents;
 mod bucket_policy;
 pub(super) mod buckets;
+mod configurations;
 mod copy;
 mod copy_part;
 mod copy_source;
 mod cors;
 mod delete;
+pub(crate) mod delivery;
 pub(crate) mod encryption;
 pub(super) mod headers;
 pub(crate) mod inventory;
+mod kept_only;
 pub(crate) mod lifecycle;
 pub(super) mod listing;
 pub(crate) mod logging;
 pub(super) mod multipart;
-mod not_configured;
 mod not_offered;
 pub(crate) mod notification;
 pub(crate) mod object_lock;
 mod object_options;
 pub(crate) mod operation;
+pub(super) mod own_request;
 mod post;
 mod public_access;
 pub(super) mod read;
@@ -40,6 +43,7 @@ mod tagging;
 pub(super) mod uploads;
 pub(super) mod versioning;
 pub(crate) mod website;
+pub(super) mod website_visits;
 pub(super) mod write;
 
 use self::operation::TypedRequest;
@@ -67,11 +71,14 @@ const FAMILIES: &[&[Operation]] = &[
     delete::OPERATIONS,
     encryption::OPERATIONS,
     inventory::OPERATIONS,
+    kept_only::ACCELERATE_OPERATIONS,
+    kept_only::ANALYTICS_OPERATIONS,
+    kept_only::METRICS_OPERATIONS,
+    kept_only::TIERING_OPERATIONS,
     lifecycle::OPERATIONS,
     listing::OPERATIONS,
     logging::OPERATIONS,
     multipart::OPERATIONS,
-    not_configured::OPERATIONS,
     not_offered::OPERATIONS,
     notification::OPERATIONS,
     object_lock::OPERATIONS,

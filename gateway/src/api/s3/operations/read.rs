@@ -101,7 +101,7 @@ pub struct ReadObject {
 }
 
 impl ReadObject {
-    fn read(head: &Head<'_>) -> Result<Self> {
+    pub(super) fn read(head: &Head<'_>) -> Result<Self> {
         let checksum_mode = match head.amz("x-amz-checksum-mode")? {
             None => false,
             Some(mode) if mode.eq_ignore_ascii_case("ENABLED") => true,
@@ -146,7 +146,7 @@ impl ReadObject {
         })
     }
 
-    fn needs(&self) -> Needs {
+    pub(super) fn needs(&self) -> Needs {
         let version = self.version_id.as_deref();
         Needs::Of(vec![Need::version(READ, &self.bucket, &self.key, version)])
     }

@@ -29,7 +29,7 @@ macro_rules! never_set {
 }
 
 #[rustfmt::skip]
-pub(super) const OPERATIONS: &[Operation] = &[
+pub(super) const METRICS_OPERATIONS: &[Operation] = &[
     never_set!("GetBucketAccelerateConfiguration", Get.bucket(&["accelerate"]), Action::GetAccelerateConfiguration, Empty("AccelerateConfiguration"), "as never set: an empty element"),
     never_set!("GetBucketAnalyticsConfiguration", Get.bucket(&["analytics"]).with("id"), Action::GetAnalyticsConfiguration, NO_SUCH, "as never set: NoSuchConfiguration"),
     never_set!("GetBucketIntelligentTieringConfiguration", Get.bucket(&["intelligent-tiering"]).with("id"), Action::GetIntelligentTieringConfiguration, NO_SUCH, "as never set: NoSuchConfiguration"),
@@ -66,3 +66,6 @@ impl Outcome {
 fn shown(root: &str, content: impl FnOnce(&mut XmlWriter)) -> Reply {
     Reply::xml(XmlWriter::document(root, content))
 }
+pub(super) const ACCELERATE_OPERATIONS: &[Operation] = &[];
+pub(super) const ANALYTICS_OPERATIONS: &[Operation] = &[];
+pub(super) const TIERING_OPERATIONS: &[Operation] = &[];

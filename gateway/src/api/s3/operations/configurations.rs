@@ -1,0 +1,1 @@
+//! What the configurations that a bucket has by id have in common: how they are named, stored, read, listed and deleted.
