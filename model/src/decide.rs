@@ -33,7 +33,7 @@ pub fn decide<R: Read>(rows: &R, at: At, command: &Command) -> Result<Decision, 
             let changed = step.changed_rows();
             assert!(changed <= ROWS_PER_COMMAND, "a command changed {changed} rows");
             Ok(Decision {
-                changes: step.into_changes(),
+                changes: namespace::encryption::rewrap::watched(rows, level, step.into_changes())?,
                 reply,
             })
         }

@@ -1,1 +1,552 @@
-//! Encryption.
+//! SSE-C, SSE-KMS and buckets' defaults.
+
+use super::Gateway;
+use super::access::{root, send_as, user};
+use super::client::{Answer, Client};
+use bytes::Bytes;
+use serde_json::{Value, json};
+use std::ops::ControlFlow;
+use ullage_gateway::data::get::ObjectName;
+use ullage_gateway::kek::Kek;
+use ullage_model::namespace::encryption::EncryptionProblem;
+use ullage_model::store::{Column, Direction, KeyRange, Read as _};
+use ullage_model::wire::metad::ByteRange;
+
+type Headers<'a> = &'a [(&'a str, &'a str)];
+
+const METHOD: &str = "x-amz-server-side-encryption";
+const KEY_ID: &str = "x-amz-server-side-encryption-aws-kms-key-id";
+const CONTEXT: &str = "x-amz-server-side-encryption-context";
+const ALGORITHM: &str = "x-amz-server-side-encryption-customer-algorithm";
+const KEY: &str = "x-amz-server-side-encryption-customer-key";
+const KEY_MD5: &str = "x-amz-server-side-encryption-customer-key-md5";
+
+/// The key is 32 times `a`.
+pub(super) const MINE: Headers<'static> = &[
+    (ALGORITHM, "AES256"),
+    (KEY, "YWFhYWFhYWFhYWFhYWFhYWFhYWFhYWFhYWFhYWFhYWE="),
+    (KEY_MD5, "Xsqb0+sHwAbNQ65I395/0w=="),
+];
+const OTHER: Headers<'static> = &[
+    (ALGORITHM, "AES256"),
+    (KEY, "YmJiYmJiYmJiYmJiYmJiYmJiYmJiYmJiYmJiYmJiYmI="),
+    (KEY_MD5, "i0+eoW3kvPW7/A/x6iN5NA=="),
+];
+const MINE_OF_SOURCE: Headers<'static> = &[
+    (
+        "x-amz-copy-source-server-side-encryption-customer-algorithm",
+        "AES256",
+    ),
+    ("x-amz-copy-source-server-side-encryption-customer-key", MINE[1].1),
+    (
+        "x-amz-copy-source-server-side-encryption-customer-key-md5",
+        MINE[2].1,
+    ),
+];
+pub(super) const PAYROLL: Headers<'static> = &[(METHOD, "aws:kms"), (KEY_ID, "payroll")];
+const NONE: Headers<'static> = &[];
+
+/// A store with the bucket `vault` and the KMS key `payroll`.
+pub(super) async fn start() -> (Gateway, Client) {
+    let gateway = Gateway::start_upgraded().await;
+    root(&gateway, "PUT", "/vault", &[], "").await.expect(200);
+    kms(&gateway, "create", "payroll").await.expect(200);
+    let client = gateway.client();
+    (gateway, client)
+}
+
+async fn kms(gateway: &Gateway, action: &str, key: &str) -> Answer {
+    let body = json!({"action": action, "key": key}).to_string();
+    gateway
+        .admin_client()
+        .send("POST", "/v1/kms", &[], body.as_bytes())
+        .await
+}
+
+async fn set_rule(gateway: &Gateway, rule: &str) -> Answer {
+    let rule = rule.replace("DEFAULT", "ApplyServerSideEncryptionByDefault");
+    let body =
+        format!("<ServerSideEncryptionConfiguration><Rule>{rule}</Rule></ServerSideEncryptionConfiguration>");
+    root(gateway, "PUT", "/vault?encryption", &[], &body).await
+}
+
+const PAYROLL_BY_DEFAULT: &str =
+    "<DEFAULT><SSEAlgorithm>aws:kms</SSEAlgorithm><KMSMasterKeyID>payroll</KMSMasterKeyID></DEFAULT>";
+
+/// Begins an upload; answers the target of its requests.
+pub(super) async fn begin(client: &Client, target: &str, headers: Headers<'_>) -> String {
+    let begun = tells(
+        client
+            .send("POST", &format!("{target}?uploads"), headers, b"")
+            .await,
+        headers,
+    );
+    format!("{target}?uploadId={}", begun.element("UploadId").unwrap())
+}
+
+pub(super) async fn part(client: &Client, upload: &str, headers: Headers<'_>, body: &[u8]) -> Answer {
+    client
+        .send("PUT", &format!("{upload}&partNumber=1"), headers, body)
+        .await
+}
+
+pub(super) async fn complete(client: &Client, upload: &str, headers: Headers<'_>, part: &Answer) -> Answer {
+    let etag = part
+        .element("ETag")
+        .or(part.header("etag").map(str::to_owned))
+        .unwrap();
+    let body = format!(
+        "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part></CompleteMultipartUpload>"
+    );
+    client.send("POST", upload, headers, body.as_bytes()).await
+}
+
+/// A success that tells of the encryption which was asked for, and of no other.
+#[track_caller]
+pub(super) fn tells(answer: Answer, asked: Headers<'_>) -> Answer {
+    assert!(answer.status < 300, "{}", answer.text());
+    let asked = if asked.is_empty() {
+        &[(METHOD, "AES256")]
+    } else {
+        asked
+    };
+    for name in [METHOD, KEY_ID, CONTEXT, ALGORITHM, KEY_MD5] {
+        let expected = asked.iter().find(|it| it.0 == name).map(|it| it.1);
+        assert_eq!(answer.header(name), expected, "{name}");
+    }
+    assert_eq!(answer.header(KEY), None);
+    answer
+}
+
+/// Keys of the rows that have these bytes in their value.
+pub(super) fn rows_with(gateway: &Gateway, bytes: &[u8]) -> Vec<Bytes> {
+    let mut found = Vec::new();
+    for column in Column::ALL {
+        let mut visit = |key: &[u8], value: &[u8]| {
+            if value.windows(bytes.len()).any(|window| window == bytes) {
+                found.push(Bytes::copy_from_slice(key));
+            }
+            ControlFlow::Continue(())
+        };
+        gateway
+            .metad
+            .read(|rows| rows.scan(column, &KeyRange::all(), Direction::Forward, &mut visit))
+            .unwrap();
+    }
+    found
+}
+
+/// Neither the data path nor whoever holds the KEK gets at the bytes.
+async fn check_locked(gateway: &Gateway, key: &str) {
+    let bucket = gateway.store.directory().bucket("vault").await.unwrap();
+    let name = ObjectName {
+        bucket: bucket.bucket,
+        key: key.to_owned(),
+        version: None,
+        request_id: 0,
+    };
+    let object = gateway
+        .store
+        .open(&bucket, name, ByteRange::Last(1))
+        .await
+        .unwrap()
+        .found()
+        .unwrap();
+    let extent = &object.spans()[0].extent;
+    let needed = Some(EncryptionProblem::CustomerKeyNeeded.into());
+    assert_eq!(
+        Kek::new(&[7; 32])
+            .unwrap_data_key(extent.blob, &extent.key, None)
+            .err(),
+        needed
+    );
+    assert_eq!(object.read(0, 1).next().await.err(), needed);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_customers_object_opens_with_its_key_alone_which_is_stored_nowhere() {
+    let (gateway, client) = start().await;
+    for length in [0, 13, 5000, (1 << 20) + 7] {
+        let bytes: Vec<u8> = (0..=250).cycle().take(length).collect();
+        tells(client.send("PUT", "/vault/k", MINE, &bytes).await, MINE);
+        assert!(tells(client.send("GET", "/vault/k", MINE, b"").await, MINE).body == bytes);
+        for (method, target) in [
+            ("GET", "/vault/k"),
+            ("HEAD", "/vault/k"),
+            ("GET", "/vault/k?attributes"),
+        ] {
+            for (key, status) in [(MINE, 200), (NONE, 400), (OTHER, 403)] {
+                let headers = [key, &[("x-amz-object-attributes", "ETag")]].concat();
+                client.send(method, target, &headers, b"").await.expect(status);
+            }
+        }
+        if length > 0 {
+            let last = [MINE, &[("range", "bytes=-9")]].concat();
+            assert_eq!(
+                client.send("GET", "/vault/k", &last, b"").await.body,
+                bytes[length - 9..]
+            );
+            check_locked(&gateway, "k").await;
+        }
+    }
+    for secret in [&[b'a'; 32], MINE[1].1.as_bytes(), MINE[2].1.as_bytes()] {
+        assert!(rows_with(&gateway, secret).is_empty());
+    }
+    client.send("PUT", "/vault/k", &[], b"plain").await.expect(200);
+    client
+        .send("GET", "/vault/k", MINE, b"")
+        .await
+        .expect_error(400, "InvalidRequest");
+    client
+        .send("GET", "/vault/k", PAYROLL, b"")
+        .await
+        .expect_error(400, "InvalidArgument");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn headers_that_do_not_fit_together_store_nothing() {
+    let (_gateway, client) = start().await;
+    let cases: &[(Headers<'_>, &str)] = &[
+        (&MINE[..1], "InvalidArgument"),
+        (&MINE[..2], "InvalidArgument"),
+        (&MINE[1..], "InvalidArgument"),
+        (&[MINE[0], MINE[1], OTHER[2]], "InvalidArgument"),
+        (&[MINE[0], (KEY, "c2hvcnQ="), MINE[2]], "InvalidArgument"),
+        (
+            &[(ALGORITHM, "DES"), MINE[1], MINE[2]],
+            "InvalidEncryptionAlgorithmError",
+        ),
+        (
+            &[MINE[0], MINE[1], MINE[2], (METHOD, "AES256")],
+            "InvalidArgument",
+        ),
+        (&PAYROLL[1..], "InvalidArgument"),
+        (&[(METHOD, "AES256"), PAYROLL[1]], "InvalidArgument"),
+        (&[(METHOD, "aes:kms")], "InvalidArgument"),
+        (&[PAYROLL[0], (CONTEXT, "W10=")], "InvalidArgument"),
+        (&[PAYROLL[0], (KEY_ID, "unknown")], "KMS.NotFoundException"),
+        (
+            &[PAYROLL[0], (KEY_ID, "arn:aws:kms:r:000000000009:alias/aws/s3")],
+            "KMS.NotFoundException",
+        ),
+    ];
+    for (headers, code) in cases {
+        let refused = client.send("PUT", "/vault/k", headers, b"").await;
+        refused.expect_error(400, code);
+        assert!(!refused.text().contains(MINE[1].1));
+    }
+    client.send("HEAD", "/vault/k", &[], b"").await.expect(404);
+
+    let old = Gateway::start().await;
+    root(&old, "PUT", "/vault", &[], "").await.expect(200);
+    for headers in [MINE, PAYROLL] {
+        root(&old, "PUT", "/vault/k", headers, "")
+            .await
+            .expect_error(501, "NotImplemented");
+    }
+    kms(&old, "create", "payroll").await.expect(409);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_part_needs_the_key_that_its_upload_began_with() {
+    let (gateway, client) = start().await;
+    let upload = begin(&client, "/vault/k", MINE).await;
+    let plain = begin(&client, "/vault/k", NONE).await;
+    for (upload, key) in [(&upload, NONE), (&upload, OTHER), (&plain, MINE)] {
+        part(&client, upload, key, b"")
+            .await
+            .expect_error(400, "InvalidRequest");
+    }
+    let stored = tells(part(&client, &upload, MINE, b"part").await, MINE);
+    complete(&client, &upload, OTHER, &stored)
+        .await
+        .expect_error(400, "InvalidRequest");
+    tells(complete(&client, &upload, NONE, &stored).await, &MINE[..1]);
+    tells(complete(&client, &upload, MINE, &stored).await, MINE);
+    assert_eq!(
+        client
+            .send("GET", "/vault/k?partNumber=1", MINE, b"")
+            .await
+            .text(),
+        "part"
+    );
+    check_locked(&gateway, "k").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn objects_and_parts_are_copied_between_all_kinds() {
+    let (gateway, client) = start().await;
+    kms(&gateway, "create", "second").await.expect(200);
+    let second = [PAYROLL[0], (KEY_ID, "second"), (CONTEXT, "eyJhIjoiYiJ9")];
+    let source = [("x-amz-copy-source", "vault/source")];
+    let bytes = vec![5; 70_000];
+    for (from, source_key) in [(NONE, NONE), (PAYROLL, NONE), (MINE, MINE_OF_SOURCE)] {
+        for (to, key) in [(NONE, NONE), (&second[..], NONE), (OTHER, OTHER)] {
+            kms(&gateway, "enable", "payroll").await.expect(200);
+            tells(client.send("PUT", "/vault/source", from, &bytes).await, from);
+            tells(
+                client
+                    .send("PUT", "/vault/copy", &[&source, source_key, to].concat(), b"")
+                    .await,
+                to,
+            );
+            let upload = begin(&client, "/vault/parts", to).await;
+            let copied = tells(
+                part(&client, &upload, &[&source, source_key, key].concat(), b"").await,
+                to,
+            );
+            tells(complete(&client, &upload, key, &copied).await, to);
+            kms(&gateway, "disable", "payroll").await.expect(200);
+            for name in ["copy", "parts"] {
+                assert!(
+                    tells(client.send("GET", &format!("/vault/{name}"), key, b"").await, to).body == bytes
+                );
+                if key == OTHER {
+                    check_locked(&gateway, name).await;
+                }
+            }
+            let without_key = client
+                .send("PUT", "/vault/copy", &[&source, to].concat(), b"")
+                .await;
+            without_key.expect(if from.is_empty() { 200 } else { 400 });
+        }
+    }
+    let onto_itself = [&source, MINE_OF_SOURCE, OTHER].concat();
+    tells(
+        client.send("PUT", "/vault/source", &onto_itself, b"").await,
+        OTHER,
+    );
+    client.send("GET", "/vault/source", MINE, b"").await.expect(403);
+    gateway.metad.check_invariants();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kms_keys_are_named_rotated_and_disabled() {
+    let (gateway, client) = start().await;
+    let public = [PAYROLL, &[("x-amz-acl", "public-read")]].concat();
+    client
+        .send("PUT", "/vault/old", &public, b"old")
+        .await
+        .expect(200);
+    send_as(&gateway, "anonymous", "GET", "/vault/old", &[], "")
+        .await
+        .expect_error(400, "InvalidArgument");
+    let key = kms(&gateway, "rotate", "alias/payroll").await.expect(200).json();
+    assert_eq!(key["version"], 2);
+    let (id, arn) = (key["id"].as_str().unwrap(), key["arn"].as_str().unwrap());
+    for name in [
+        id,
+        arn,
+        "alias/payroll",
+        &arn.replace(&format!("key/{id}"), "alias/payroll"),
+    ] {
+        let stored = client
+            .send("PUT", "/vault/new", &[PAYROLL[0], (KEY_ID, name)], b"new")
+            .await;
+        tells(stored, &[PAYROLL[0], (KEY_ID, arn)]);
+    }
+    kms(&gateway, "disable", arn).await.expect(200);
+    for (method, headers) in [("GET", NONE), ("PUT", PAYROLL)] {
+        client
+            .send(method, "/vault/old", headers, b"")
+            .await
+            .expect_error(400, "KMS.DisabledException");
+    }
+    tells(client.send("HEAD", "/vault/old", &[], b"").await, PAYROLL);
+    kms(&gateway, "enable", id).await.expect(200);
+    let unnamed = client
+        .send("PUT", "/vault/unnamed", &PAYROLL[..1], b"unnamed")
+        .await;
+    for name in ["old", "new", "unnamed"] {
+        assert_eq!(
+            client
+                .send("GET", &format!("/vault/{name}"), &[], b"")
+                .await
+                .text(),
+            name
+        );
+    }
+    let keys = gateway
+        .admin_client()
+        .send("GET", "/v1/kms", &[], b"")
+        .await
+        .json();
+    assert_eq!(keys[0]["alias"], "alias/aws/s3");
+    assert_eq!(keys[0]["arn"].as_str(), unnamed.header(KEY_ID));
+    for name in ["payroll", "", "aws/mine", "a b", id] {
+        kms(&gateway, "create", name).await.expect(400);
+    }
+    kms(&gateway, "rotate", "unknown").await.expect(404);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bucket_has_a_default_and_may_block_customers_keys() {
+    let (gateway, client) = start().await;
+    client.send("PUT", "/vault/mine", MINE, b"x").await.expect(200);
+    let upload = begin(&client, "/vault/mine", MINE).await;
+    let rest = "<BucketKeyEnabled>true</BucketKeyEnabled><BlockedEncryptionTypes><EncryptionType>SSE-C</EncryptionType></BlockedEncryptionTypes>";
+    set_rule(&gateway, &format!("{PAYROLL_BY_DEFAULT}{rest}"))
+        .await
+        .expect(200);
+    let shown = client.send("GET", "/vault?encryption", &[], b"").await.text();
+    assert!(shown.contains(rest) && shown.contains(">payroll<"), "{shown}");
+    let stored = tells(client.send("PUT", "/vault/k", &[], b"x").await, PAYROLL);
+    assert_eq!(
+        stored.header("x-amz-server-side-encryption-bucket-key-enabled"),
+        Some("true")
+    );
+    tells(client.send("POST", "/vault/k?uploads", &[], b"").await, PAYROLL);
+    tells(
+        client.send("PUT", "/vault/k", &[(METHOD, "AES256")], b"x").await,
+        NONE,
+    );
+    tells(
+        client
+            .send("PUT", "/vault/copy", &[("x-amz-copy-source", "vault/k")], b"")
+            .await,
+        PAYROLL,
+    );
+    client
+        .send("PUT", "/vault/k", MINE, b"")
+        .await
+        .expect_error(403, "AccessDenied");
+    part(&client, &upload, MINE, b"")
+        .await
+        .expect_error(403, "AccessDenied");
+    client.send("GET", "/vault/mine", MINE, b"").await.expect(200);
+    for (algorithm, status, code) in [
+        ("AES256", 400, "InvalidArgument"),
+        ("DES", 400, "MalformedXML"),
+        ("aws:kms:dsse", 501, "NotImplemented"),
+    ] {
+        set_rule(&gateway, &PAYROLL_BY_DEFAULT.replace("aws:kms", algorithm))
+            .await
+            .expect_error(status, code);
+    }
+    client
+        .send("DELETE", "/vault?encryption", &[], b"")
+        .await
+        .expect(204);
+    tells(client.send("PUT", "/vault/k", &[], b"x").await, NONE);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_default_that_is_set_under_a_body_applies_to_it() {
+    let (gateway, client) = start().await;
+    let mut connection = client.connect().await;
+    connection
+        .send(
+            client
+                .head("PUT", "/vault/k", &[("expect", "100-continue")], 4)
+                .as_bytes(),
+        )
+        .await;
+    assert!(connection.some_bytes().await.starts_with(b"HTTP/1.1 100"));
+    set_rule(&gateway, PAYROLL_BY_DEFAULT).await.expect(200);
+    connection.send(b"late").await;
+    tells(connection.answer(false).await.unwrap(), PAYROLL);
+    assert_eq!(
+        tells(client.send("GET", "/vault/k", &[], b"").await, PAYROLL).text(),
+        "late"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_object_is_put_under_another_key_in_place() {
+    const UPDATE: &str =
+        "<ObjectEncryption><SSE-KMS><KMSKeyArn>payroll</KMSKeyArn></SSE-KMS></ObjectEncryption>";
+    let (gateway, client) = start().await;
+    let update = |who| send_as(&gateway, who, "PUT", "/vault/k?encryption", &[], UPDATE);
+    update("root").await.expect_error(404, "NoSuchKey");
+    user(&gateway, "reader", json!("readonly")).await;
+    for before in [NONE, &PAYROLL[..1]] {
+        client.send("PUT", "/vault/k", before, b"same").await.expect(200);
+        update("reader").await.expect_error(403, "AccessDenied");
+        update("root").await.expect(200);
+        assert_eq!(
+            tells(client.send("GET", "/vault/k", &[], b"").await, PAYROLL).text(),
+            "same"
+        );
+        kms(&gateway, "disable", "payroll").await.expect(200);
+        client
+            .send("GET", "/vault/k", &[], b"")
+            .await
+            .expect_error(400, "KMS.DisabledException");
+        kms(&gateway, "enable", "payroll").await.expect(200);
+    }
+    client.send("PUT", "/vault/k", MINE, b"x").await.expect(200);
+    update("root").await.expect_error(400, "InvalidRequest");
+
+    let versioning = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+    let lock =
+        "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>";
+    for (target, body) in [
+        ("?versioning", versioning),
+        ("?object-lock", lock),
+        ("/k", "held"),
+        ("/k?legal-hold", "<LegalHold><Status>ON</Status></LegalHold>"),
+    ] {
+        root(&gateway, "PUT", &format!("/vault{target}"), &[], body)
+            .await
+            .expect(200);
+    }
+    update("root").await.expect_error(403, "AccessDenied");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_policy_can_demand_a_kind_or_a_key() {
+    let (gateway, _) = start().await;
+    for (who, header, fits) in [
+        ("method", PAYROLL[0], PAYROLL),
+        ("key", PAYROLL[1], PAYROLL),
+        ("customer", MINE[0], MINE),
+    ] {
+        let condition = json!({"StringEquals": {format!("s3:{}", header.0): header.1}});
+        let statement =
+            json!({"Effect": "Allow", "Action": "s3:PutObject", "Resource": "*", "Condition": condition});
+        user(
+            &gateway,
+            who,
+            json!({"Version": "2012-10-17", "Statement": statement}),
+        )
+        .await;
+        send_as(&gateway, who, "PUT", "/vault/k", NONE, "")
+            .await
+            .expect(403);
+        send_as(&gateway, who, "PUT", "/vault/k", fits, "")
+            .await
+            .expect(200);
+        // Parts do not repeat the headers of SSE-KMS: they are judged by their upload's.
+        let client = Client::new(gateway.s3, "s3", who, "long enough");
+        let upload = begin(&client, "/vault/k", fits).await;
+        let stored = tells(
+            part(&client, &upload, if fits == MINE { MINE } else { NONE }, b"x").await,
+            fits,
+        );
+        complete(&client, &upload, NONE, &stored).await.expect(200);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_proof_has_data_keys_unless_they_are_a_customers() {
+    let (gateway, client) = start().await;
+    let target = format!(
+        "/v1/fat/proof?bucket=vault&key=k&keys=true&nonce={}",
+        "0".repeat(64)
+    );
+    for (headers, keys) in [(PAYROLL, 1), (MINE, 0)] {
+        client
+            .send("PUT", "/vault/k", headers, &vec![1; 300_000])
+            .await
+            .expect(200);
+        let proof: Value = gateway
+            .admin_client()
+            .send("GET", &target, &[], b"")
+            .await
+            .expect(200)
+            .json();
+        let proof: ullage_gateway::data::proof::Answer = serde_json::from_value(proof).unwrap();
+        assert_eq!(proof.keys.len(), keys);
+        assert!(!proof.proved.receipts.is_empty() && proof.proved.missing.is_empty());
+    }
+}

@@ -24,6 +24,7 @@ mod half_credentials;
 mod hostile;
 mod iam;
 mod inventory;
+mod kek_rotation;
 mod late;
 mod lifecycle;
 mod logging;
@@ -159,19 +160,29 @@ impl Gateway {
 
     /// One that serves S3 at this address.
     async fn start_at(s3: &str, set: impl FnOnce(&mut ServerSettings)) -> Self {
-        let random = Arc::new(SystemRandomness);
-        let clock = Arc::new(SystemClock::default());
-        let registry = prometheus::Registry::new();
         let agents = Agents::new(4, 1 << 30, 1);
         let metad = Metad::new(Arc::clone(&agents), 1, 1 << 30);
         tokio::spawn(Arc::clone(&metad).run());
+        Self::start_in((agents, metad), Kek::new(&[7; 32]), s3, set).await
+    }
+
+    /// One of a cluster that is there.
+    async fn start_in(
+        (agents, metad): (Arc<Agents>, Arc<Metad>),
+        kek: Kek,
+        s3: &str,
+        set: impl FnOnce(&mut ServerSettings),
+    ) -> Self {
+        let random = Arc::new(SystemRandomness);
+        let clock = Arc::new(SystemClock::default());
+        let registry = prometheus::Registry::new();
         let store = Store::start(StoreParts {
             name: "front".to_owned(),
             metad: Arc::new(upgraded::Told(metad.clone())),
             agents: Arc::new(Reached(Arc::clone(&agents))),
             clock: clock.clone(),
             random: random.clone(),
-            kek: Kek::new(&[7; 32]),
+            kek,
             metrics: Metrics::register(&registry).expect("metrics"),
             inline_bytes: INLINE_BYTES_MAX,
             upload_memory: 64 << 20,

@@ -95,7 +95,7 @@ impl Store {
         let context = &self.engine.context;
         context
             .kek
-            .seal_secret(&bound_to(target), secret, &*context.random)
+            .seal_secret(&target.secret_name(), secret, &*context.random)
     }
 
     /// A target's secret, if it has one.
@@ -107,12 +107,7 @@ impl Store {
         target
             .secret
             .as_ref()
-            .map(|sealed| kek.open_secret(&bound_to(target), sealed))
+            .map(|sealed| kek.open_secret(&target.secret_name(), sealed))
             .transpose()
     }
-}
-
-/// No access key has a space.
-fn bound_to(target: &TargetRow) -> String {
-    format!("target {} {}", target.name, target.url)
 }

@@ -1,20 +1,21 @@
 //! After a change of the KEK: finding what earlier ones wrapped, and replacing it with what a gateway has wrapped anew.
 //!
-//! Copies, renames and completed uploads carry wrapped keys to rows that were looked at already. So passes over all rows are
-//! repeated until one finds nothing to do.
+//! Copies, renames and completed uploads carry wrapped keys to rows that were looked at already. So while a pass is under way,
+//! every command is watched: one that writes a key of an earlier KEK has the pass repeated.
 
 use super::EncryptionProblem;
 use super::kms::{self, KmsKeyId, KmsMaterial};
-use crate::codec::{Versioned, versioned};
+use crate::codec::{Versioned, encode_at, versioned};
 use crate::ids::{BlobId, KekId};
 use crate::limits::{EXTENTS_PER_PART, KEY_BYTES_MAX};
+use crate::namespace::outbox::TargetRow;
 use crate::namespace::rows::{
     AccessKeyRow, Content, Extent, ManifestPage, NullRow, PartRow, VersionEntry, WrappedKey,
 };
-use crate::namespace::{bounds, keys};
+use crate::namespace::{FEATURES_LEVEL, bounds, keys};
 use crate::rejection::Rejection;
 use crate::step::{ReadRows, Step, Stop, decode_row};
-use crate::store::{Column, Direction, KeyRange, Read, StoreError};
+use crate::store::{Change, Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::ops::{Bound, ControlFlow};
@@ -37,6 +38,8 @@ pub enum Table {
     KmsKeys,
     /// Access keys.
     AccessKeys,
+    /// Targets of notifications and replication.
+    Targets,
     /// Versions of objects.
     Versions,
     /// Parts of uploads.
@@ -46,11 +49,19 @@ pub enum Table {
 }
 
 impl Table {
+    fn of_row(column: Column, key: &[u8]) -> Option<Self> {
+        std::iter::successors(Some(Self::default()), |table| table.place().2).find(|table| {
+            let (its_column, prefix, _) = table.place();
+            its_column == column && key.starts_with(prefix)
+        })
+    }
+
     /// Its column, what its keys begin with, and the table after it.
     fn place(self) -> (Column, &'static [u8], Option<Self>) {
         match self {
             Self::KmsKeys => (Column::System, kms::MATERIALS, Some(Self::AccessKeys)),
-            Self::AccessKeys => (Column::Users, b"k", Some(Self::Versions)),
+            Self::AccessKeys => (Column::Users, b"k", Some(Self::Targets)),
+            Self::Targets => (Column::System, b"Ot", Some(Self::Versions)),
             Self::Versions => (Column::Versions, b"", Some(Self::Parts)),
             Self::Parts => (Column::Uploads, b"p", Some(Self::Manifests)),
             Self::Manifests => (Column::Manifests, b"p", None),
@@ -87,8 +98,8 @@ pub struct RewrapProgress {
     pub cursor: Option<Cursor>,
     /// Number of the present pass, or of the last, from 1.
     pub pass: u64,
-    /// Whether this pass has found something to rewrap.
-    pub found: bool,
+    /// Whether a key of an earlier KEK was written during this pass.
+    pub repeat: bool,
     /// Rows that this pass has looked at.
     pub rows: u64,
     /// Keys that this pass could not open.
@@ -196,7 +207,6 @@ pub(super) fn apply<R: Read>(step: &mut Step<'_, R>, page: &Rewrapped) -> Result
         return Err(Rejection::Invalid("a page of rewrapped keys that was not asked for".to_owned()).into());
     }
     for (key, pairs) in &page.rows {
-        now.found |= !pairs.is_empty();
         let Some(value) = step.get(column, key)? else {
             continue;
         };
@@ -214,11 +224,48 @@ pub(super) fn apply<R: Read>(step: &mut Step<'_, R>, page: &Rewrapped) -> Result
     now.rows = now.rows.saturating_add(page.scanned);
     now.damaged = now.damaged.saturating_add(page.damaged);
     now.cursor.clone_from(&page.next);
-    if now.cursor.is_none() && now.found {
+    if now.cursor.is_none() && now.repeat {
         now = next_pass(&now);
     }
     step.put(Column::System, Bytes::from_static(PROGRESS), &now);
     Ok(())
+}
+
+/// The sorted `changes` of a command; with one more if they write a key of an earlier KEK while a pass is under way.
+pub(crate) fn watched(
+    rows: &impl Read,
+    level: u32,
+    mut changes: Vec<Change>,
+) -> Result<Vec<Change>, StoreError> {
+    if level < FEATURES_LEVEL {
+        return Ok(changes);
+    }
+    let Some(mut now) = progress(rows)?.filter(|now| now.cursor.is_some() && !now.repeat) else {
+        return Ok(changes);
+    };
+    // The rotation's own commands write the progress themselves.
+    let Err(place) = changes.binary_search_by(|it| (it.column, &it.key[..]).cmp(&(Column::System, PROGRESS)))
+    else {
+        return Ok(changes);
+    };
+    for Change { column, key, value } in &changes {
+        if let (Some(table), Some(value)) = (Table::of_row(*column, key), value) {
+            let mut row = decode(table, key, value)?;
+            now.repeat |= row
+                .wrapped_keys(key)
+                .iter()
+                .any(|(_, wrapped)| wrapped.kek != now.kek);
+        }
+    }
+    if now.repeat {
+        let change = Change {
+            column: Column::System,
+            key: Bytes::from_static(PROGRESS),
+            value: Some(encode_at(&now, level)),
+        };
+        changes.insert(place, change);
+    }
+    Ok(changes)
 }
 
 fn next_pass(last: &RewrapProgress) -> RewrapProgress {
@@ -248,7 +295,7 @@ impl<T: Versioned> Row for (T, Finder<T>) {
     }
 
     fn encode(&self, level: u32) -> Bytes {
-        crate::codec::encode_at(&self.0, level)
+        encode_at(&self.0, level)
     }
 }
 
@@ -267,6 +314,14 @@ fn decode(table: Table, key: &[u8], value: &[u8]) -> Result<Box<dyn Row>, StoreE
         Table::AccessKeys => row::<AccessKeyRow>(table, value, |row, key| {
             let access_key = String::from_utf8_lossy(key.get(1..).unwrap_or_default());
             vec![(Subject::Secret(access_key.into_owned()), &mut row.sealed_secret)]
+        }),
+        Table::Targets => row::<TargetRow>(table, value, |row, _| {
+            let subject = Subject::Secret(row.secret_name());
+            row.secret
+                .as_mut()
+                .map(|secret| (subject, secret))
+                .into_iter()
+                .collect()
         }),
         Table::Versions if keys::parse_version(key).is_some_and(|key| key.version.is_none()) => {
             row::<NullRow>(table, value, |row, _| match row {

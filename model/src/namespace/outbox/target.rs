@@ -78,6 +78,14 @@ pub struct TargetRow {
 
 versioned!(TargetRow);
 
+impl TargetRow {
+    /// What its secret is bound to, as a user's is to its access key. No access key has a space.
+    #[must_use]
+    pub fn secret_name(&self) -> String {
+        format!("target {} {}", self.name, self.url)
+    }
+}
+
 /// A target and how it stands.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Target {

@@ -2,7 +2,7 @@
 //! policy says; a form that nobody signed is an anonymous caller's.
 
 use super::headers;
-use super::operation::Here::Partly;
+use super::operation::Here::Yes;
 use super::operation::{Operation, Work};
 use crate::api::context::ApiContext;
 use crate::api::s3::answer::{CompleteAnswer, PostAnswer};
@@ -29,14 +29,12 @@ pub(super) const OPERATIONS: &[Operation] = &[POST_OBJECT];
 
 /// PostObject.
 pub(crate) const POST_OBJECT: Operation = Operation {
-    here: Partly(
-        "multipart/form-data, signed with Version 4 or 2; a policy is required, and every field, the \
-         bucket included, must stand in one of its conditions (`eq`, `starts-with`, \
-         `content-length-range`); `${filename}`, `success_action_status`, `success_action_redirect` (http \
-         and https), `acl` as PutObject has it, `tagging`, user metadata, checksums and Content-MD5 as \
-         fields; 20 KiB of fields before the file, what comes behind it is ignored. The length need not be \
-         known beforehand. A form without a signature and a policy is an anonymous caller's; session \
-         tokens are refused",
+    here: Yes(
+        "signed with Version 4 or 2, also with a session token, or anonymous. Every field but checksums, and \
+         the bucket, must stand in a condition of the policy (`eq`, `starts-with`, `content-length-range`). \
+         `${filename}`, `success_action_status`, `success_action_redirect` (http and https), `acl`, \
+         `tagging`, and PutObject's headers as fields: metadata, checksums, class, grants, encryption, lock, \
+         redirect. 20 KiB of fields before the file; what comes behind it is ignored",
     ),
     refuses: &[headers::FIELDS_OF_FORMS],
     work: Work::Form,
@@ -81,6 +79,7 @@ pub(crate) async fn post_object(posted: &Posted<'_>, body: &mut RequestBody) -> 
     let memory = posted.memory.admit(FORM_MEMORY).await;
     let memory = memory.map_err(|_| S3Error::from(ErrorCode::SlowDown))?;
     let Form { fields, mut file } = Form::read(body, boundary).await?;
+    fields.require("key")?;
     let signer = signer(posted, &fields, bucket).await?;
     let parts = fields.put_head(bucket)?;
     let endpoint = Endpoint::default();
