@@ -25,6 +25,7 @@ use tracing::error;
 use ullage_model::command::BucketRef;
 use ullage_model::ids::{BucketId, UserId};
 use ullage_model::namespace::features::BucketFeatures;
+use ullage_model::namespace::identity::AccountId;
 use ullage_model::namespace::identity::AccountRow;
 use ullage_model::namespace::rows::{BucketDocumentKind, BucketRow};
 use ullage_model::rejection::Rejection;
@@ -92,6 +93,15 @@ impl Bucket {
                 _ => others.push((kind, Document::new(text))),
             }
         }
+        if let Some(Readable::Policy(policy)) = &mut policy {
+            let is_other = |named: &AccountId| {
+                features
+                    .grants
+                    .as_ref()
+                    .is_some_and(|it| it.row.policy_accounts.contains(named))
+            };
+            policy.resolve_accounts(|named| named.filter(is_other).unwrap_or(row.account()));
+        }
         let policy_is_public = policy.as_ref().is_some_and(|policy| policy.policy().is_public());
         Self {
             row,
@@ -112,11 +122,10 @@ impl Bucket {
     }
 
     /// Whether its policy would let in the public, and its settings do not let it: then the policy grants anonymous
-    /// callers nothing.
+    /// callers and other accounts nothing.
     #[must_use]
     pub fn keeps_out_public(&self) -> bool {
-        let block = self.row.access.block.unwrap_or_default();
-        block.restrict_public_buckets && self.policy_is_public
+        self.blocks(|it| it.restrict_public_buckets) && self.policy_is_public
     }
 
     /// Its policy, as of the row's settings version.
@@ -335,6 +344,11 @@ impl SettingsCache {
     pub fn forget(&self, user: UserId, bucket: BucketId) {
         self.buckets.forget(|it| it.row.bucket == bucket);
         self.forget_user(user);
+    }
+
+    /// A setting changed that counts for all buckets of this account.
+    pub fn forget_buckets_of(&self, account: AccountId) {
+        self.buckets.forget(|it| it.account() == account);
     }
 
     /// The bucket of this name changed or went.

@@ -76,17 +76,10 @@ pub enum Decision {
 /// Judges. The cluster's root may do everything, so that it can repair a policy that shuts everybody out; only a role's trust
 /// binds it.
 pub fn evaluate(ask: &Ask<'_>, policies: Policies<'_>) -> Decision {
-    let is_trust = policies.resource.is_some_and(|policy| policy.is_trust);
-    if matches!(ask.principal, Principal::Root { .. }) && !is_trust {
+    let mut pass = Pass::new(ask, policies);
+    if matches!(ask.principal, Principal::Root { .. }) && !pass.is_trust {
         return Decision::Allowed;
     }
-    let mut pass = Pass {
-        ask,
-        policies,
-        is_trust,
-        unknown_holds: false,
-        met_unknown: Cell::new(false),
-    };
     if pass.denies() {
         return Decision::Denied;
     }
@@ -104,6 +97,14 @@ pub fn evaluate(ask: &Ask<'_>, policies: Policies<'_>) -> Decision {
     }
 }
 
+/// Whether it is allowed if each condition that is not known turns out in the caller's favour.
+pub fn may_be_allowed(ask: &Ask<'_>, policies: Policies<'_>) -> bool {
+    let mut pass = Pass::new(ask, policies);
+    let is_denied = pass.denies();
+    pass.unknown_holds = true;
+    !is_denied && pass.allows()
+}
+
 /// One pass over the statements, with one assumption about conditions that are not known yet.
 struct Pass<'a> {
     ask: &'a Ask<'a>,
@@ -113,7 +114,17 @@ struct Pass<'a> {
     met_unknown: Cell<bool>,
 }
 
-impl Pass<'_> {
+impl<'a> Pass<'a> {
+    fn new(ask: &'a Ask<'a>, policies: Policies<'a>) -> Self {
+        Self {
+            ask,
+            policies,
+            is_trust: policies.resource.is_some_and(|policy| policy.is_trust),
+            unknown_holds: false,
+            met_unknown: Cell::new(false),
+        }
+    }
+
     fn denies(&self) -> bool {
         let Identity {
             policies,

@@ -23,7 +23,7 @@ mod value;
 
 pub use action::{Act, Action};
 pub use document::{Policy, PolicyKind};
-pub use evaluate::{Ask, Decision, Identity, Policies, evaluate};
+pub use evaluate::{Ask, Decision, Identity, Policies, evaluate, may_be_allowed};
 pub use key::{ConditionKey, Fact, Facts};
 pub use named_facts::NamedFacts;
 pub use principal::{Member, Principal, Reach};

@@ -14,6 +14,7 @@ use ullage_model::fat::{placement, query};
 use ullage_model::ids::{Epoch, KekId, SessionId};
 use ullage_model::limits::SESSION_MS;
 use ullage_model::namespace;
+use ullage_model::namespace::grants::GrantsCommand;
 use ullage_model::namespace::lifecycle::LifecycleCommand;
 use ullage_model::rejection::Rejection;
 use ullage_model::wire::metad::{
@@ -377,6 +378,7 @@ impl Metad {
 fn adds_data(command: &SessionCommand) -> bool {
     match command {
         SessionCommand::Outbox(command) => command.adds_data(adds_data),
+        SessionCommand::Grants(it) => matches!(**it, GrantsCommand::CreateBucket(_)),
         SessionCommand::Lifecycle(it) => matches!(**it, LifecycleCommand::Configure { rules: Some(_), .. }),
         SessionCommand::Allocate { .. }
         | SessionCommand::AllocateReserved { .. }
@@ -417,7 +419,6 @@ fn adds_data(command: &SessionCommand) -> bool {
         | SessionCommand::SetObjectAcl { .. }
         | SessionCommand::Lock(_)
         | SessionCommand::Identity(_)
-        | SessionCommand::Grants(_)
         | SessionCommand::Encryption(_)
         | SessionCommand::Reports(_)
         | SessionCommand::DeleteAccessKey { .. }

@@ -47,7 +47,7 @@ pub fn set_object<R: Read>(
     let bucket = authority::check_bucket(step, bucket)?;
     authority::check_actor(step, actor)?;
     let mut row = version::to_change(step, bucket.bucket, key, version, seen)?;
-    row.metadata.acl = acl;
+    row.metadata.set_grants(row.metadata.stored_for(), acl.grants());
     let reply = Reply::Changed {
         version: row.version,
         name: bucket.versioning.shown(row.name()),

@@ -68,6 +68,7 @@ pub fn check_metadata(metadata: &Metadata) -> Result<(), Rejection> {
     if let Some(encryption) = &metadata.extras().encryption {
         encryption.check_bounds()?;
     }
+    super::grants::check_grants(metadata.grants())?;
     check_tags(&metadata.tags)
 }
 

@@ -5,6 +5,7 @@ use crate::command::{Actor, BucketRef, Reply};
 use crate::fat::cluster;
 use crate::ids::{BucketId, UserId};
 use crate::limits::{BUCKET_NAME_BYTES_MAX, BUCKETS_PER_USER, NAME_BYTES_MAX};
+use crate::namespace::grants;
 use crate::namespace::rows::{BucketAccess, BucketRow, BucketUsageRow, Quota, Share, Versioning};
 use crate::namespace::{authority, document, features, keys, lock};
 use crate::rejection::Rejection;
@@ -65,6 +66,9 @@ pub fn create<R: Read>(step: &mut Step<'_, R>, actor: Actor, new: &NewBucket<'_>
     };
     step.put(Column::Buckets, keys::bucket(bucket), &row);
     let id = Bytes::copy_from_slice(&bucket.0.to_be_bytes());
+    if let Some(key) = grants::index_key(step.level, &row) {
+        step.put_bytes(Column::Buckets, key, id.clone());
+    }
     step.put_bytes(Column::Buckets, keys::bucket_by_name(name), id);
     step.put(
         Column::Buckets,
@@ -175,6 +179,9 @@ pub fn delete<R: Read>(step: &mut Step<'_, R>, actor: Actor, bucket: BucketRef) 
     step.delete(Column::Buckets, keys::bucket(row.bucket));
     step.delete(Column::Buckets, keys::bucket_by_name(&row.name));
     step.delete(Column::Buckets, keys::bucket_usage(row.bucket));
+    if let Some(key) = grants::index_key(step.level, &row) {
+        step.delete(Column::Buckets, key);
+    }
     document::delete_all(step, row.bucket)?;
     features::forget_bucket(step, row.bucket)?;
     count(step, row.creator, made);

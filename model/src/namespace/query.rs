@@ -38,7 +38,7 @@ pub fn answer(rows: &impl Read, query: &Query) -> Result<Answer, StoreError> {
             Answer::BucketDocument(document::get(rows, *bucket, *kind)?)
         }
         Query::Buckets { prefix, after, limit } => {
-            let (found, more) = buckets(rows, prefix, after.as_deref(), *limit)?;
+            let (found, more) = buckets(rows, keys::bucket_by_name, prefix, after.as_deref(), *limit)?;
             Answer::Buckets(found, more)
         }
         Query::Object {
@@ -199,16 +199,17 @@ fn newest(rows: &impl Read, bucket: BucketId, key: &str) -> Result<Option<Versio
 
 /// Buckets by name from behind `after`, at most `limit` (and `limits::LIST_SCAN_ROWS_MAX`), and whether
 /// there are more.
-fn buckets(
+pub(super) fn buckets(
     rows: &impl Read,
+    index: impl Fn(&str) -> Bytes,
     prefix: &str,
     after: Option<&str>,
     limit: usize,
 ) -> Result<(Vec<BucketRow>, bool), StoreError> {
     let limit = limit.min(LIST_SCAN_ROWS_MAX);
-    let mut range = KeyRange::prefix(&keys::bucket_by_name(prefix));
+    let mut range = KeyRange::prefix(&index(prefix));
     if let Some(after) = after.filter(|after| *after >= prefix) {
-        range = range.from(Bound::Excluded(keys::bucket_by_name(after)));
+        range = range.from(Bound::Excluded(index(after)));
     }
     let mut ids = Vec::new();
     rows.scan(Column::Buckets, &range, Direction::Forward, &mut |_, id| {

@@ -7,7 +7,7 @@ use crate::api::audit::{AUDIT, AuditLine};
 use crate::api::limits::ADMIN_PAGE_BUCKETS;
 use crate::api::s3::S3Error;
 use crate::api::s3::names::{check_bucket_name, check_new_bucket_name};
-use crate::api::s3::operations::{check_public_policy, understood_bucket_policy};
+use crate::api::s3::operations::BucketPolicy;
 use crate::data::put::PutError;
 use crate::data::settings::{Bucket as Settings, bucket_ref};
 use crate::error::Error;
@@ -18,6 +18,7 @@ use serde_json::value::RawValue;
 use std::future::Future;
 use std::sync::Arc;
 use tracing::info;
+use ullage_model::namespace::identity::AccountId;
 use ullage_model::namespace::rows::{
     BucketAccess, BucketDocumentKind, BucketRow, BucketUsageRow, Quota, Versioning,
 };
@@ -158,7 +159,13 @@ pub(super) async fn set(call: &Call, name: &str, region: &str) -> Result<OneBuck
     let WantedBucket { versioning, policy } = document(call)?;
     check_bucket_name(name)?;
     let policy = match &policy {
-        Some(document) => Some(understood_bucket_policy(&call.store, name, document.get().as_bytes()).await?),
+        Some(document) => {
+            let account = match call.store.directory().bucket(name).await {
+                Err(Error::Rejected(Rejection::NoSuchBucket)) => AccountId::FIRST,
+                found => found?.account(),
+            };
+            Some(BucketPolicy::read(&call.store, (account, name), document.get().as_bytes()).await?)
+        }
         None => None,
     };
     // What the line of the request cannot say, because it stands in the document.
@@ -177,14 +184,8 @@ pub(super) async fn set(call: &Call, name: &str, region: &str) -> Result<OneBuck
             };
             under_settings(call, name, set).await?;
         }
-        if let Some((text, policy)) = &policy {
-            let set = |bucket: Arc<Settings>| async move {
-                check_public_policy(&bucket, policy).map_err(PutError::Refused)?;
-                let (kind, text) = (BucketDocumentKind::Policy, Some(text.clone()));
-                Ok(store
-                    .set_bucket_document(actor, bucket_ref(&bucket), kind, text)
-                    .await?)
-            };
+        if let Some(policy) = &policy {
+            let set = |bucket: Arc<Settings>| async move { policy.set(store, actor, &bucket).await };
             under_settings(call, name, set).await?;
         }
         Ok(())

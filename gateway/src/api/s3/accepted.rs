@@ -11,7 +11,7 @@ use crate::api::reservations::RESERVATION_HEADER;
 use http::Method;
 
 /// Calls of S3 Control name an account. They are another service's, though their paths may look like an object's.
-const ACCOUNT: &str = "x-amz-account-id";
+pub(super) const ACCOUNT: &str = "x-amz-account-id";
 /// How headers and parameters of Ullage's own begin. One that is not read would be missed, but for the name of a reservation: many
 /// clients send headers of their users with every request, and what stores nothing needs no room.
 const OWN: &str = "x-ullage-";
@@ -71,7 +71,7 @@ pub(crate) fn reads_header(head: &Head<'_>, name: &str) -> bool {
 /// What is ignored may say anything, in any encoding.
 fn check_header(operation: &Operation, name: &str, value: &[u8]) -> Result<()> {
     let is_missed = name.starts_with(OWN) && name != RESERVATION_HEADER && !operation.headers.contains(&name);
-    if is_missed || name == ACCOUNT {
+    if is_missed || (name == ACCOUNT && !operation.headers.contains(&name)) {
         return Err(S3Error::header_not_offered(name));
     }
     let mut refused = operation.refuses.iter().copied().flatten();

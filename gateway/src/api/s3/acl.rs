@@ -1,321 +1,255 @@
-//! Access control lists, as far as they are canned: the header and the documents that say one, and whether lists count
-//! in a bucket (object ownership).
+//! Access control lists as requests say them: by a canned name, by `x-amz-grant-*` or by a document. Who the ids and addresses in
+//! them are is looked up by the operations.
 
 use super::error::{ErrorCode, Result, S3Error};
 use super::head::Head;
-use super::limits::XML_TEXT_BYTES_MAX;
-use super::xml::XmlReader;
+use super::xml::Element;
+use ullage_model::namespace::grants::{GRANTS_MAX, Grant, Grantee, OWNER_GRANT, Permission};
+use ullage_model::namespace::rows::{CannedAcl, ObjectOwnership};
 
-const HEADER: &str = "x-amz-acl";
+/// Names a canned list.
+pub(crate) const ACL_HEADER: &str = "x-amz-acl";
+/// Names the object ownership of a new bucket.
+pub(crate) const OWNERSHIP_HEADER: &str = "x-amz-object-ownership";
 
-/// A canned access control list, by its name in `x-amz-acl`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CannedAcl {
-    /// `private`
-    Private,
-    /// `public-read`
-    PublicRead,
-    /// `public-read-write`
-    PublicReadWrite,
-    /// `authenticated-read`
-    AuthenticatedRead,
-    /// `bucket-owner-read`: of objects; as all users are one account, nobody else is meant.
-    BucketOwnerRead,
-    /// `bucket-owner-full-control`, likewise.
-    BucketOwnerFullControl,
+/// `bucket-owner-full-control`, by which a writer can give an object to the bucket's owner.
+pub(crate) const BUCKET_OWNER_FULL_CONTROL: &[Grant] =
+    &[OWNER_GRANT, (Grantee::BucketOwner, Permission::FullControl)];
+
+/// Permissions by their names in documents.
+pub(crate) const PERMISSIONS: [(&str, Permission); 5] = [
+    ("READ", Permission::Read),
+    ("WRITE", Permission::Write),
+    ("READ_ACP", Permission::ReadAcp),
+    ("WRITE_ACP", Permission::WriteAcp),
+    ("FULL_CONTROL", Permission::FullControl),
+];
+
+const GRANT_HEADERS: [(&str, Permission); 5] = [
+    ("x-amz-grant-read", Permission::Read),
+    ("x-amz-grant-write", Permission::Write),
+    ("x-amz-grant-read-acp", Permission::ReadAcp),
+    ("x-amz-grant-write-acp", Permission::WriteAcp),
+    ("x-amz-grant-full-control", Permission::FullControl),
+];
+
+/// Groups by their URIs.
+pub(crate) const GROUPS: [(&str, Grantee); 3] = [
+    (
+        "http://acs.amazonaws.com/groups/global/AllUsers",
+        Grantee::AllUsers,
+    ),
+    (
+        "http://acs.amazonaws.com/groups/global/AuthenticatedUsers",
+        Grantee::AuthenticatedUsers,
+    ),
+    (
+        "http://acs.amazonaws.com/groups/s3/LogDelivery",
+        Grantee::LogDelivery,
+    ),
+];
+
+/// Kinds of object ownership by their names.
+pub(crate) const OWNERSHIPS: [(&str, ObjectOwnership); 3] = [
+    ("ObjectWriter", ObjectOwnership::ObjectWriter),
+    ("BucketOwnerPreferred", ObjectOwnership::BucketOwnerPreferred),
+    ("BucketOwnerEnforced", ObjectOwnership::BucketOwnerEnforced),
+];
+
+/// The name that one of these tables has for `value`; empty if it has none.
+pub(crate) fn name_of<T: PartialEq>(table: &[(&'static str, T)], value: &T) -> &'static str {
+    table
+        .iter()
+        .find(|(_, it)| it == value)
+        .map_or("", |(name, _)| name)
 }
 
-impl CannedAcl {
-    /// Reads the header; `None` if there is none, or nothing in it.
+fn by_name<T: Copy>(table: &[(&str, T)], name: &str) -> Option<T> {
+    table
+        .iter()
+        .find_map(|(it, value)| (*it == name).then_some(*value))
+}
+
+/// A grantee as a request names it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NamedGrantee {
+    /// By its canonical id.
+    Id(String),
+    /// By the email address of its account.
+    Email(String),
+    /// One of S3's groups.
+    Group(Grantee),
+}
+
+impl NamedGrantee {
+    /// `kind` is the name of an element, or what stands before `=` in a header.
+    fn new(kind: &str, value: &str) -> Result<Option<Self>> {
+        Ok(match kind.to_ascii_lowercase().as_str() {
+            "id" => Some(Self::Id(value.to_owned())),
+            "emailaddress" => Some(Self::Email(value.to_owned())),
+            "uri" => {
+                let unknown = || S3Error::argument("Group/URI", value, "Invalid group uri");
+                Some(Self::Group(by_name(&GROUPS, value).ok_or_else(unknown)?))
+            }
+            _ => None,
+        })
+    }
+}
+
+/// An access control list of a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RequestAcl {
+    /// The grants of a canned list.
+    Canned(&'static [Grant]),
+    /// Grants one by one.
+    Listed {
+        /// The canonical id that a document names as the owner's.
+        owner: Option<String>,
+        /// At most [`GRANTS_MAX`].
+        grants: Vec<(NamedGrantee, Permission)>,
+    },
+}
+
+impl RequestAcl {
+    /// Reads `x-amz-acl` and `x-amz-grant-*`; `None` if there are none, or nothing in them.
     ///
     /// # Errors
-    /// InvalidArgument for a name that S3 does not have; NotImplemented for lists that name services of Amazon's.
-    pub(super) fn parse_header(head: &Head<'_>) -> Result<Option<Self>> {
-        let Some(name) = head.amz(HEADER)?.filter(|name| !name.is_empty()) else {
-            return Ok(None);
-        };
-        Ok(Some(match name {
-            "private" => Self::Private,
-            "public-read" => Self::PublicRead,
-            "public-read-write" => Self::PublicReadWrite,
-            "authenticated-read" => Self::AuthenticatedRead,
-            "bucket-owner-read" => Self::BucketOwnerRead,
-            "bucket-owner-full-control" => Self::BucketOwnerFullControl,
-            "aws-exec-read" | "log-delivery-write" => {
-                return Err(S3Error::new(
-                    ErrorCode::NotImplemented,
-                    format!("The canned access control list {name} is not implemented."),
-                ));
-            }
-            other => return Err(S3Error::argument(HEADER, other, "There is no such canned ACL")),
-        }))
-    }
-
-    /// True if it leaves everything to the owner, which buckets without lists allow.
-    pub fn is_owners_alone(self) -> bool {
-        matches!(
-            self,
-            Self::Private | Self::BucketOwnerRead | Self::BucketOwnerFullControl
-        )
-    }
-
-    /// Reads an `AccessControlPolicy` document that says the same as a canned list: full control for the owner, and
-    /// perhaps reading (and writing) for one of S3's groups. `owner` is the owner's canonical id.
-    ///
-    /// # Errors
-    /// MalformedACLError; NotImplemented for grants of which no canned list is made.
-    pub fn parse_document(document: &[u8], owner: &str) -> Result<Self> {
-        let mut xml = XmlReader::open(document, "AccessControlPolicy").map_err(malformed)?;
-        let mut grants = None;
-        while let Some(name) = xml.next_child().map_err(malformed)? {
-            match name.as_str() {
-                "Owner" => expect_owner(&grantee(&mut xml)?, owner)?,
-                "AccessControlList" if grants.is_none() => grants = Some(grants_of(&mut xml)?),
-                _ => return Err(ErrorCode::MalformedACLError.into()),
-            }
-        }
-        xml.finish().map_err(malformed)?;
-        let mut grants = grants.ok_or(ErrorCode::MalformedACLError)?;
-        grants.sort();
-        grants.dedup();
-        let said: Vec<(&str, &str)> = grants
-            .iter()
-            .map(|(who, what)| (who.as_str(), what.as_str()))
-            .collect();
-        let own = (owner, "FULL_CONTROL");
-        Self::ALL_WITH_GRANTS
-            .iter()
-            .find(|(_, groups)| {
-                let mut expected = groups.to_vec();
-                expected.push(own);
-                expected.sort_unstable();
-                expected == said
-            })
-            .map(|(canned, _)| *canned)
-            .ok_or_else(|| {
-                S3Error::new(
-                    ErrorCode::NotImplemented,
-                    "Grants other than those of a canned access control list are not implemented: use private, \
-                     public-read, public-read-write or authenticated-read, or a bucket policy.",
-                )
-            })
-    }
-
-    const ALL_WITH_GRANTS: &[(Self, &[(&str, &str)])] = &[
-        (Self::Private, &[]),
-        (Self::PublicRead, &[(ALL_USERS, "READ")]),
-        (
-            Self::PublicReadWrite,
-            &[(ALL_USERS, "READ"), (ALL_USERS, "WRITE")],
-        ),
-        (Self::AuthenticatedRead, &[(AUTHENTICATED_USERS, "READ")]),
-    ];
-
-    /// What it grants to groups: their URIs and the permissions.
-    pub fn group_grants(self) -> &'static [(&'static str, &'static str)] {
-        let found = Self::ALL_WITH_GRANTS.iter().find(|(canned, _)| *canned == self);
-        found.map_or(&[], |(_, grants)| grants)
-    }
-}
-
-/// Everybody.
-const ALL_USERS: &str = "http://acs.amazonaws.com/groups/global/AllUsers";
-/// Whoever has an access key.
-const AUTHENTICATED_USERS: &str = "http://acs.amazonaws.com/groups/global/AuthenticatedUsers";
-/// Most grants of a list (S3: 100).
-const GRANTS_MAX: usize = 100;
-
-fn malformed(_: S3Error) -> S3Error {
-    ErrorCode::MalformedACLError.into()
-}
-
-fn expect_owner(said: &str, owner: &str) -> Result<()> {
-    if said == owner {
-        Ok(())
-    } else {
-        Err(S3Error::new(
-            ErrorCode::AccessDenied,
-            "The owner of a bucket or object cannot be changed.",
-        ))
-    }
-}
-
-/// (Who, permission) of each grant.
-fn grants_of(xml: &mut XmlReader<'_>) -> Result<Vec<(String, String)>> {
-    let mut grants = Vec::new();
-    while let Some(name) = xml.next_child().map_err(malformed)? {
-        if name != "Grant" || grants.len() == GRANTS_MAX {
-            return Err(ErrorCode::MalformedACLError.into());
-        }
-        let (mut who, mut permission) = (None, None);
-        while let Some(name) = xml.next_child().map_err(malformed)? {
-            let is_second = match name.as_str() {
-                "Grantee" => who.replace(grantee(xml)?).is_some(),
-                "Permission" => {
-                    let text = xml.text(XML_TEXT_BYTES_MAX).map_err(malformed)?;
-                    permission.replace(text).is_some()
-                }
-                _ => true,
-            };
-            if is_second {
-                return Err(ErrorCode::MalformedACLError.into());
+    /// InvalidArgument for what S3 does not have; InvalidRequest for both kinds together.
+    pub(super) fn parse_headers(head: &Head<'_>) -> Result<Option<Self>> {
+        let mut grants = Vec::new();
+        for (header, permission) in GRANT_HEADERS {
+            let entries = head.amz(header)?.unwrap_or_default().split(',');
+            for entry in entries.map(str::trim).filter(|entry| !entry.is_empty()) {
+                let wrong = || {
+                    S3Error::argument(
+                        header,
+                        entry,
+                        "A grantee must be id=, uri= or emailAddress= and a value",
+                    )
+                };
+                let (kind, value) = entry.split_once('=').ok_or_else(wrong)?;
+                let grantee = NamedGrantee::new(kind.trim(), value.trim().trim_matches('"'))?;
+                grants.push((grantee.ok_or_else(wrong)?, permission));
             }
         }
-        match (who, permission) {
-            (Some(who), Some(permission)) => grants.push((who, permission)),
-            _ => return Err(ErrorCode::MalformedACLError.into()),
-        }
-    }
-    Ok(grants)
-}
-
-/// The id, URI or address that names somebody.
-fn grantee(xml: &mut XmlReader<'_>) -> Result<String> {
-    let mut named = None;
-    while let Some(name) = xml.next_child().map_err(malformed)? {
-        let text = xml.text(XML_TEXT_BYTES_MAX).map_err(malformed)?;
-        match name.as_str() {
-            "ID" | "URI" | "EmailAddress" if named.is_none() => named = Some(text),
-            "DisplayName" => {}
-            _ => return Err(ErrorCode::MalformedACLError.into()),
-        }
-    }
-    named.ok_or_else(|| ErrorCode::MalformedACLError.into())
-}
-
-/// Whether access control lists count in a bucket, by the names of `x-amz-object-ownership`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ObjectOwnership {
-    /// They count.
-    ObjectWriter,
-    /// They count.
-    BucketOwnerPreferred,
-    /// They do not.
-    BucketOwnerEnforced,
-}
-
-impl ObjectOwnership {
-    /// Its name.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::ObjectWriter => "ObjectWriter",
-            Self::BucketOwnerPreferred => "BucketOwnerPreferred",
-            Self::BucketOwnerEnforced => "BucketOwnerEnforced",
+        match head.amz(ACL_HEADER)?.filter(|name| !name.is_empty()) {
+            None if grants.is_empty() => Ok(None),
+            None => Self::listed(None, grants).map(Some),
+            Some(name) if grants.is_empty() => Ok(Some(Self::Canned(canned(name)?))),
+            Some(_) => Err(S3Error::new(
+                ErrorCode::InvalidRequest,
+                "Specifying both Canned ACLs and Header Grants is not allowed",
+            )),
         }
     }
 
-    fn parse(name: &str) -> Option<Self> {
-        let all = [
-            Self::ObjectWriter,
-            Self::BucketOwnerPreferred,
-            Self::BucketOwnerEnforced,
-        ];
-        all.into_iter().find(|ownership| ownership.as_str() == name)
-    }
-
-    /// Reads the header of CreateBucket.
+    /// Reads an `AccessControlPolicy` document.
     ///
     /// # Errors
-    /// InvalidArgument.
-    pub(super) fn parse_header(head: &Head<'_>) -> Result<Option<Self>> {
-        const NAME: &str = "x-amz-object-ownership";
-        let Some(name) = head.amz(NAME)? else {
-            return Ok(None);
-        };
-        let parsed = Self::parse(name).map(Some);
-        parsed.ok_or_else(|| S3Error::argument(NAME, name, "There is no such object ownership"))
-    }
-
-    /// Reads an `OwnershipControls` document.
-    ///
-    /// # Errors
-    /// MalformedXML.
+    /// MalformedACLError; InvalidArgument for a group that S3 does not have.
     pub fn parse_document(document: &[u8]) -> Result<Self> {
-        let mut xml = XmlReader::open(document, "OwnershipControls")?;
-        let mut ownership = None;
-        while let Some(name) = xml.next_child()? {
-            if name != "Rule" || ownership.is_some() {
-                return Err(S3Error::malformed_xml());
-            }
-            while let Some(name) = xml.next_child()? {
-                if name != "ObjectOwnership" || ownership.is_some() {
-                    return Err(S3Error::malformed_xml());
-                }
-                let text = xml.text(XML_TEXT_BYTES_MAX)?;
-                ownership = Some(Self::parse(&text).ok_or_else(S3Error::malformed_xml)?);
-            }
-        }
-        xml.finish()?;
-        ownership.ok_or_else(S3Error::malformed_xml)
+        let read = Element::parse(document, "AccessControlPolicy").and_then(|root| Self::of_element(&root));
+        read.map_err(|error| match error.code() {
+            ErrorCode::InvalidArgument | ErrorCode::MalformedACLError => error,
+            _ => S3Error::new(ErrorCode::MalformedACLError, error.message().to_owned()),
+        })
     }
+
+    fn of_element(root: &Element) -> Result<Self> {
+        root.only(&["Owner", "AccessControlList"])?;
+        let owner = match root.child("Owner")? {
+            Some(owner) => owner.only(&["ID", "DisplayName"])?.text_of("ID")?,
+            None => None,
+        };
+        let mut grants = Vec::new();
+        for grant in &root.required("AccessControlList")?.only(&["Grant"])?.children {
+            let grantee = grant.only(&["Grantee", "Permission"])?.required("Grantee")?;
+            // Some clients write all elements, and leave those empty that they do not mean.
+            let mut names = grantee
+                .children
+                .iter()
+                .filter(|it| it.name != "DisplayName" && !it.text.trim().is_empty());
+            let named = match (names.next(), names.next()) {
+                (Some(name), None) => NamedGrantee::new(&name.name, name.text.trim())?,
+                _ => None,
+            };
+            let named =
+                named.ok_or_else(|| grantee.malformed("must have one of ID, URI and EmailAddress"))?;
+            grants.push((named, grant.required("Permission")?.one_of(&PERMISSIONS)?));
+        }
+        Self::listed(owner.map(|id| id.trim().to_owned()), grants)
+    }
+
+    fn listed(owner: Option<String>, grants: Vec<(NamedGrantee, Permission)>) -> Result<Self> {
+        if grants.len() > GRANTS_MAX {
+            let message = format!(
+                "An access control list can have {GRANTS_MAX} grants, not {}.",
+                grants.len()
+            );
+            return Err(S3Error::new(ErrorCode::MalformedACLError, message));
+        }
+        Ok(Self::Listed { owner, grants })
+    }
+}
+
+fn canned(name: &str) -> Result<&'static [Grant]> {
+    Ok(match name {
+        // The second would let Amazon EC2 read too.
+        "private" | "aws-exec-read" => CannedAcl::Private.grants(),
+        "public-read" => CannedAcl::PublicRead.grants(),
+        "public-read-write" => CannedAcl::PublicReadWrite.grants(),
+        "authenticated-read" => CannedAcl::AuthenticatedRead.grants(),
+        "bucket-owner-read" => &[OWNER_GRANT, (Grantee::BucketOwner, Permission::Read)],
+        "bucket-owner-full-control" => BUCKET_OWNER_FULL_CONTROL,
+        "log-delivery-write" => &[
+            OWNER_GRANT,
+            (Grantee::LogDelivery, Permission::Write),
+            (Grantee::LogDelivery, Permission::ReadAcp),
+        ],
+        other => {
+            return Err(S3Error::argument(
+                ACL_HEADER,
+                other,
+                "There is no such canned ACL",
+            ));
+        }
+    })
+}
+
+/// Reads the object ownership that CreateBucket asks for.
+///
+/// # Errors
+/// InvalidArgument.
+pub(super) fn parse_ownership_header(head: &Head<'_>) -> Result<Option<ObjectOwnership>> {
+    let known = |name| {
+        by_name(&OWNERSHIPS, name)
+            .ok_or_else(|| S3Error::argument(OWNERSHIP_HEADER, name, "There is no such object ownership"))
+    };
+    head.amz(OWNERSHIP_HEADER)?.map(known).transpose()
+}
+
+/// Reads an `OwnershipControls` document.
+///
+/// # Errors
+/// MalformedXML.
+pub fn parse_ownership_controls(document: &[u8]) -> Result<ObjectOwnership> {
+    let root = Element::parse(document, "OwnershipControls")?;
+    let rule = root.only(&["Rule"])?.required("Rule")?;
+    rule.only(&["ObjectOwnership"])?
+        .required("ObjectOwnership")?
+        .one_of(&OWNERSHIPS)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::s3::answer::{Owner, access_control_policy};
     use proptest::prelude::*;
-
-    fn owner() -> Owner {
-        Owner {
-            id: "0a".to_owned(),
-            display_name: "<root>".to_owned(),
-        }
-    }
-
-    #[test]
-    fn documents_of_canned_lists_survive_the_round_trip() {
-        for (canned, _) in CannedAcl::ALL_WITH_GRANTS {
-            let document = access_control_policy(&owner(), *canned).body;
-            assert_eq!(CannedAcl::parse_document(&document, "0a"), Ok(*canned));
-        }
-        for canned in [CannedAcl::BucketOwnerRead, CannedAcl::BucketOwnerFullControl] {
-            let document = access_control_policy(&owner(), canned).body;
-            assert_eq!(CannedAcl::parse_document(&document, "0a"), Ok(CannedAcl::Private));
-        }
-    }
-
-    #[test]
-    fn other_grants_are_refused_each_with_its_reason() {
-        let check = |grants: &str, expected: ErrorCode| {
-            let document = format!(
-                "<AccessControlPolicy><Owner><ID>0a</ID></Owner><AccessControlList>{grants}</AccessControlList>\
-                 </AccessControlPolicy>"
-            );
-            let refused = CannedAcl::parse_document(document.as_bytes(), "0a").map_err(|error| error.code());
-            assert_eq!(refused, Err(expected), "{grants}");
-        };
-        let own = "<Grant><Grantee><ID>0a</ID></Grantee><Permission>FULL_CONTROL</Permission></Grant>";
-        let group = |name: &str, permission: &str| {
-            format!(
-                "<Grant><Grantee><URI>http://acs.amazonaws.com/groups/{name}</URI></Grantee>\
-                 <Permission>{permission}</Permission></Grant>"
-            )
-        };
-        check("", ErrorCode::NotImplemented);
-        check(&group("global/AllUsers", "READ"), ErrorCode::NotImplemented);
-        check(
-            &(own.to_owned() + &group("global/AllUsers", "WRITE")),
-            ErrorCode::NotImplemented,
-        );
-        check(
-            &(own.to_owned() + &group("s3/LogDelivery", "READ")),
-            ErrorCode::NotImplemented,
-        );
-        check(&own.replace("0a", "0b"), ErrorCode::NotImplemented);
-        check("<Grant></Grant>", ErrorCode::MalformedACLError);
-        check("<Grants/>", ErrorCode::MalformedACLError);
-        check(&(own.to_owned() + "x"), ErrorCode::MalformedACLError);
-        let stranger = b"<AccessControlPolicy><Owner><ID>0b</ID></Owner></AccessControlPolicy>";
-        let refused = CannedAcl::parse_document(stranger, "0a").map_err(|error| error.code());
-        assert_eq!(refused, Err(ErrorCode::AccessDenied));
-    }
 
     #[test]
     fn ownership_is_read() {
         let document = |text: &str| {
             let document = format!("<OwnershipControls><Rule>{text}</Rule></OwnershipControls>");
-            ObjectOwnership::parse_document(document.as_bytes()).map_err(|error| error.code())
+            parse_ownership_controls(document.as_bytes()).map_err(|error| error.code())
         };
         assert_eq!(
             document("<ObjectOwnership>BucketOwnerEnforced</ObjectOwnership>"),
@@ -329,8 +263,8 @@ mod tests {
     proptest! {
         #[test]
         fn strange_documents_never_panic(text in "(<(/?(AccessControlPolicy|AccessControlList|Grant|Grantee|ID|URI|Owner|Permission))>|.){0,30}") {
-            let _ = CannedAcl::parse_document(text.as_bytes(), "0a");
-            let _ = ObjectOwnership::parse_document(text.as_bytes());
+            let _ = RequestAcl::parse_document(text.as_bytes());
+            let _ = parse_ownership_controls(text.as_bytes());
         }
     }
 }

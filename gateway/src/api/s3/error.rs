@@ -119,6 +119,7 @@ error_codes! {
     NotModified 304 "Not Modified";
     ObjectLockConfigurationNotFoundError 404 "Object Lock configuration does not exist for this bucket";
     OperationAborted 409 "A conflicting conditional operation is currently in progress against this resource. Try again.";
+    OwnershipControlsNotFoundError 404 "The bucket ownership controls were not found";
     PreconditionFailed 412 "At least one of the preconditions that you specified did not hold.";
     /// Not an S3 code; Ceph answers the same. SDKs do not retry a 403, which is right: only deletes or an operator
     /// help.

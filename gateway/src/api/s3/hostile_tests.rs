@@ -7,7 +7,7 @@ use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 use proptest::sample::select;
 
-use super::acl::{CannedAcl, ObjectOwnership};
+use super::acl::{RequestAcl, parse_ownership_controls};
 use super::body::BodyUse;
 use super::cors::CorsRules;
 use super::error::ErrorCode;
@@ -206,11 +206,11 @@ const DOCUMENTS: [Document; 8] = [
         "<AccessControlPolicy><Owner><ID>me</ID></Owner><AccessControlList><Grant><Grantee \
          xmlns:xsi=\"http://www.w3.org/2001/XMLSchema-instance\" xsi:type=\"CanonicalUser\"><ID>me</ID></Grantee>\
          <Permission>FULL_CONTROL</Permission></Grant></AccessControlList></AccessControlPolicy>",
-        |document| CannedAcl::parse_document(document, "me").map(|_| 0),
+        |document| RequestAcl::parse_document(document).map(|_| 0),
     ),
     (
         "<OwnershipControls><Rule><ObjectOwnership>ObjectWriter</ObjectOwnership></Rule></OwnershipControls>",
-        |document| ObjectOwnership::parse_document(document).map(|_| 0),
+        |document| parse_ownership_controls(document).map(|_| 0),
     ),
     (
         "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>",

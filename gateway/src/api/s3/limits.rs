@@ -47,7 +47,7 @@ pub const UPLOAD_ID_BYTES_MAX: usize = 1024;
 pub const VERSION_ID_BYTES_MAX: usize = 32;
 
 /// Most bytes of a CreateBucket body.
-pub const CREATE_BUCKET_BODY_MAX: u64 = 16 * 1024;
+pub const CREATE_BUCKET_BODY_MAX: u64 = TAGGING_BODY_MAX;
 /// Most bytes of a bucket's policy (S3: 20 KiB).
 pub const BUCKET_POLICY_BYTES_MAX: u64 = crate::policy::BUCKET_POLICY_BYTES_MAX as u64;
 /// Most bytes of a PutBucketAcl, PutObjectAcl, PutBucketOwnershipControls, PutBucketEncryption or PutPublicAccessBlock body: 100 grants with their elements.

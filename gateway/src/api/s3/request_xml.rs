@@ -6,6 +6,7 @@ use super::conditions::{DeleteCondition, WriteCondition, parse_size, parse_time}
 use super::error::{ErrorCode, Result, S3Error};
 use super::etag::{ETag, ETagCondition};
 use super::limits;
+use super::tagging::Tags;
 use super::xml::XmlReader;
 use crate::api::s3::requests::parse_part_number;
 
@@ -14,13 +15,15 @@ use crate::api::s3::requests::parse_part_number;
 pub struct CreateBucketBody {
     /// The region asked for.
     pub location_constraint: Option<String>,
+    /// Its tags.
+    pub tags: Option<Tags>,
 }
 
 impl CreateBucketBody {
     /// Reads the document; an empty body asks for nothing.
     ///
     /// # Errors
-    /// MalformedXML; NotImplemented for directory buckets and tags.
+    /// MalformedXML; InvalidTag; NotImplemented for directory buckets.
     pub fn parse(document: &[u8]) -> Result<Self> {
         if document.is_empty() {
             return Ok(Self::default());
@@ -32,7 +35,10 @@ impl CreateBucketBody {
                 "LocationConstraint" if body.location_constraint.is_none() => {
                     body.location_constraint = Some(xml.text(limits::XML_TEXT_BYTES_MAX)?);
                 }
-                "Location" | "Bucket" | "Tags" => {
+                "Tags" if body.tags.is_none() => {
+                    body.tags = Some(Tags::read_set(&mut xml, limits::BUCKET_TAGS_MAX)?)
+                }
+                "Location" | "Bucket" => {
                     return Err(S3Error::new(
                         ErrorCode::NotImplemented,
                         format!("The element {name} of CreateBucketConfiguration is not implemented."),
@@ -243,9 +249,9 @@ mod tests {
             body.check_region("x").map_err(|e| e.code()),
             Err(ErrorCode::InvalidLocationConstraint)
         );
-        let tags = b"<CreateBucketConfiguration><Tags/></CreateBucketConfiguration>";
+        let directory = b"<CreateBucketConfiguration><Bucket/></CreateBucketConfiguration>";
         assert_eq!(
-            CreateBucketBody::parse(tags).map_err(|e| e.code()),
+            CreateBucketBody::parse(directory).map_err(|e| e.code()),
             Err(ErrorCode::NotImplemented)
         );
         assert!(CreateBucketBody::parse(b"<X/>").is_err());

@@ -6,7 +6,7 @@ use super::super::etag::{ETag, ETagCondition};
 use super::super::testing::request;
 use super::super::token::Position;
 use super::*;
-use crate::api::s3::acl::{CannedAcl, ObjectOwnership};
+use crate::api::s3::acl::RequestAcl;
 use crate::api::s3::checksum::{ChecksumAlgorithm, ChecksumType};
 use crate::api::s3::conditions::WriteCondition;
 use crate::api::s3::operations::buckets::{CreateBucket, ListBuckets};
@@ -15,6 +15,7 @@ use crate::api::s3::operations::multipart::{CompleteMultipartUpload, CreateMulti
 use crate::api::s3::operations::read::ReadObject;
 use crate::api::s3::operations::write::{PutObject, UploadPart};
 use crate::api::s3::range::RangeRequest;
+use ullage_model::namespace::rows::{CannedAcl, ObjectOwnership};
 
 fn understood(method: &str, target: &str, headers: &[(&str, &str)]) -> Request {
     match request(method, target, headers) {
@@ -74,8 +75,6 @@ fn put_object_reads_all_its_fields() {
 fn what_acts_and_is_not_offered_is_refused() {
     let length = ("content-length", "0");
     for (name, value) in [
-        ("x-amz-acl", "aws-exec-read"),
-        ("x-amz-grant-read", "id=1"),
         ("x-amz-website-redirect-location", "/x"),
         ("x-amz-object-lock-mode", "GOVERNANCE"),
         ("x-amz-object-lock-legal-hold", "ON"),
@@ -334,7 +333,8 @@ fn buckets() {
     ];
     let made = CreateBucket {
         bucket: "buck".into(),
-        acl: Some(CannedAcl::Private),
+        acl: Some(RequestAcl::Canned(CannedAcl::Private.grants())),
+        object_lock: false,
         ownership: Some(ObjectOwnership::BucketOwnerEnforced),
     };
     assert_eq!(understood("PUT", "/buck", &acl).typed::<CreateBucket>(), made);
@@ -346,8 +346,8 @@ fn buckets() {
     check_refused(
         "PUT",
         "/buck",
-        &[("x-amz-bucket-object-lock-enabled", "true")],
-        ErrorCode::NotImplemented,
+        &[("x-amz-bucket-object-lock-enabled", "perhaps")],
+        ErrorCode::InvalidArgument,
     );
     check_refused(
         "PUT",
@@ -531,7 +531,7 @@ fn delete_objects_needs_a_digest_of_its_document() {
 fn calls_of_an_account_are_another_services() {
     let account = ("x-amz-account-id", "123456789012");
     for method in ["GET", "PUT", "DELETE"] {
-        let refused = request(method, "/v20180820/configuration/publicAccessBlock", &[account]).unwrap_err();
+        let refused = request(method, "/v20180820/accesspoint/name", &[account]).unwrap_err();
         assert_eq!(refused.code(), ErrorCode::NotImplemented, "{method}");
         assert_eq!(refused.detail("Header"), Some("x-amz-account-id"), "{method}");
     }

@@ -58,9 +58,9 @@ const OFFERED: &str = "ListBuckets CreateBucket HeadBucket DeleteBucket GetBucke
     ListBucketInventoryConfigurations ListBucketMetricsConfigurations GetObjectLegalHold GetObjectRetention \
     DeleteBucketEncryption DeleteBucketLifecycle DeleteBucketReplication DeleteBucketWebsite";
 
-/// What other stores do not have.
+/// What other stores do not have, and what is offered of S3 Control.
 const OWN: &str = "CreateReservation GetReservation ListReservations ExtendReservation DeleteReservation ReleaseObject \
-    GetReleaseReceipts";
+    GetReleaseReceipts GetAccountPublicAccessBlock PutAccountPublicAccessBlock DeleteAccountPublicAccessBlock";
 
 #[test]
 fn every_operation_of_the_reference_stands_in_the_table_once() {

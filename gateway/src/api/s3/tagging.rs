@@ -53,17 +53,22 @@ impl Tags {
             if name != "TagSet" || tags.is_some() {
                 return Err(S3Error::malformed_xml());
             }
-            let mut set = Vec::new();
-            while let Some(name) = xml.next_child()? {
-                if name != "Tag" {
-                    return Err(S3Error::malformed_xml());
-                }
-                set.push(tag(&mut xml)?);
-            }
-            tags = Some(set);
+            tags = Some(Self::read_set(&mut xml, tags_max)?);
         }
         xml.finish()?;
-        Self::checked(tags.ok_or_else(S3Error::malformed_xml)?, tags_max)
+        tags.ok_or_else(S3Error::malformed_xml)
+    }
+
+    /// Reads the `Tag` elements of the element that is open.
+    pub(super) fn read_set(xml: &mut XmlReader<'_>, tags_max: usize) -> Result<Self> {
+        let mut set = Vec::new();
+        while let Some(name) = xml.next_child()? {
+            if name != "Tag" {
+                return Err(S3Error::malformed_xml());
+            }
+            set.push(tag(xml)?);
+        }
+        Self::checked(set, tags_max)
     }
 
     /// Tags that keep S3's rules: at most `tags_max`, keys and values bounded in Unicode characters and made of the

@@ -1,5 +1,6 @@
 //! The language by examples, and documents that must be refused. Here is what the files share.
 
+mod accounts;
 mod conditions;
 mod documents;
 mod examples;

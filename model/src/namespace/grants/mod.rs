@@ -1,14 +1,32 @@
-//! Owners and access control lists.
+//! Owners and access control lists beyond the canned ones of [`super::access`]. What they grant is the gateways' judgement.
+//!
+//! | key in `Column::Buckets` | value |
+//! |---|---|
+//! | `Gb` bucket | [`BucketGrantsRow`] |
+//! | `Ga` account | [`AccountBlockRow`] |
+//! | `Gn` account, name | the bucket's id; not for the first account |
 
-use crate::command::Reply;
-use crate::ids::{BucketId, SessionId};
-use crate::step::{Step, Stop};
-use crate::store::{Read, StoreError};
+mod change;
+mod query;
+mod rows;
+
+pub use change::{GrantsCommand, NewBucket, SetObjectGrants};
+pub(crate) use change::{check_grants, decide};
+pub(crate) use query::answer;
+pub use query::{GrantsAnswer, GrantsQuery, OWNERS_PER_QUERY};
+pub use rows::{
+    AccountBlockRow, BucketGrants, BucketGrantsRow, GRANTS_MAX, Grant, Grantee, OWNER_GRANT, ObjectGrants,
+    Permission,
+};
+
+use crate::ids::BucketId;
+use crate::namespace::identity::AccountId;
+use crate::namespace::rows::{BucketRow, PublicAccessBlock};
+use crate::namespace::{FEATURES_LEVEL, keys};
+use crate::step::{ReadRows, Step, Stop};
+use crate::store::{Column, Read, StoreError};
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-
-/// Changes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum GrantsCommand {}
 
 /// What changes answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,47 +36,58 @@ pub enum GrantsReply {}
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum GrantsProblem {}
 
-/// Questions.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum GrantsQuery {}
-
-/// Their answers.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum GrantsAnswer {}
-
-pub(crate) fn decide<R: Read>(
-    _step: &mut Step<'_, R>,
-    _session: SessionId,
-    command: &GrantsCommand,
-) -> Result<Reply, Stop> {
-    match *command {}
+fn bucket_key(bucket: BucketId) -> Bytes {
+    [b"Gb".as_slice(), &bucket.0.to_be_bytes()].concat().into()
 }
 
-pub(crate) fn answer(_rows: &impl Read, query: &GrantsQuery) -> Result<GrantsAnswer, StoreError> {
-    match *query {}
+fn block_key(account: AccountId) -> Bytes {
+    [b"Ga".as_slice(), &account.0.to_be_bytes()].concat().into()
 }
 
-/// A bucket goes, and its rows here with it.
-pub(crate) fn forget_bucket<R: Read>(_step: &mut Step<'_, R>, _bucket: BucketId) -> Result<(), Stop> {
+fn name_key(account: AccountId, name: &str) -> Bytes {
+    [b"Gn".as_slice(), &account.0.to_be_bytes(), name.as_bytes()]
+        .concat()
+        .into()
+}
+
+/// Where a bucket stands in the index of its account's buckets, if that has one.
+pub(crate) fn index_key(level: u32, bucket: &BucketRow) -> Option<Bytes> {
+    let account = bucket.account();
+    (level >= FEATURES_LEVEL && account != AccountId::FIRST).then(|| name_key(account, &bucket.name))
+}
+
+fn bucket_row(rows: &impl Read, bucket: BucketId) -> Result<BucketGrantsRow, StoreError> {
+    Ok(rows
+        .row(Column::Buckets, &bucket_key(bucket))?
+        .unwrap_or_default())
+}
+
+fn account_block(rows: &impl Read, account: AccountId) -> Result<Option<PublicAccessBlock>, StoreError> {
+    let row: Option<AccountBlockRow> = rows.row(Column::Buckets, &block_key(account))?;
+    Ok(row.map(|row| row.block))
+}
+
+pub(crate) fn of_bucket(rows: &impl Read, bucket: BucketId) -> Result<Option<BucketGrants>, StoreError> {
+    let Some(row) = rows.row::<BucketRow>(Column::Buckets, &keys::bucket(bucket))? else {
+        return Ok(None);
+    };
+    let grants = BucketGrants {
+        row: bucket_row(rows, bucket)?,
+        account_block: account_block(rows, row.account())?,
+    };
+    // A gateway that knows no accounts cannot read this, and so lets nobody into another account's bucket.
+    Ok(Some(grants).filter(|it| *it != BucketGrants::default() || row.account() != AccountId::FIRST))
+}
+
+/// A bucket goes, and its row here with it.
+pub(crate) fn forget_bucket<R: Read>(step: &mut Step<'_, R>, bucket: BucketId) -> Result<(), Stop> {
+    if step.get(Column::Buckets, &bucket_key(bucket))?.is_some() {
+        step.delete(Column::Buckets, bucket_key(bucket));
+    }
     Ok(())
 }
 
-/// What gateways know of a bucket.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BucketGrants {}
-
-pub(crate) fn of_bucket(_rows: &impl Read, _bucket: BucketId) -> Result<Option<BucketGrants>, StoreError> {
-    Ok(None)
-}
-
-/// What a version keeps.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ObjectGrants {}
-
-impl super::rows::BucketRow {
-    /// The account that owns it.
-    #[must_use]
-    pub fn account(&self) -> super::identity::AccountId {
-        super::identity::AccountId::of(self.creator)
-    }
+/// An account goes, or its public access block does.
+pub(crate) fn forget_account<R: Read>(step: &mut Step<'_, R>, account: AccountId) {
+    step.delete(Column::Buckets, block_key(account));
 }

@@ -109,6 +109,7 @@ pub(super) fn delete<R: Read>(step: &mut Step<'_, R>, account: AccountId) -> Res
     if has_buckets(step, account)? {
         return Err(IdentityProblem::InUse("delete the account's buckets".to_owned()).into());
     }
+    crate::namespace::grants::forget_account(step, account);
     let mut ids = entities::ids(step, &keys::of_account(account))?;
     ids.push(account.root());
     for id in ids.iter().take(quota::ENTITIES_PER_STEP) {

@@ -56,7 +56,7 @@ pub enum ObjectOwnership {
     /// They count.
     #[default]
     ObjectWriter,
-    /// They count. As all users are one account, it differs from `ObjectWriter` in name only.
+    /// They count. What another account stores with `bucket-owner-full-control` is the bucket owner's.
     BucketOwnerPreferred,
     /// None counts, neither the bucket's nor an object's.
     BucketOwnerEnforced,
@@ -82,7 +82,7 @@ pub struct PublicAccessBlock {
     pub ignore_public_acls: bool,
     /// Policies that let in everybody are not taken.
     pub block_public_policy: bool,
-    /// A policy that lets in everybody lets in users only.
+    /// A policy that lets in everybody lets in the bucket's own account only.
     pub restrict_public_buckets: bool,
 }
 

@@ -1,32 +1,45 @@
 //! Answers of the operations on access: lists, ownership, policies.
 
-use super::super::acl::{CannedAcl, ObjectOwnership};
+use super::super::acl::{OWNERSHIPS, PERMISSIONS, name_of};
 use super::super::xml::XmlWriter;
 use super::{Owner, Reply};
 use http::StatusCode;
 use http::header::{self, HeaderValue};
+use ullage_model::namespace::grants::Permission;
+use ullage_model::namespace::rows::ObjectOwnership;
 
 const INSTANCE: &str = "xmlns:xsi=\"http://www.w3.org/2001/XMLSchema-instance\"";
 
+/// A grantee as an answer names it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ShownGrantee {
+    /// By canonical id and name.
+    User(Owner),
+    /// By URI.
+    Group(&'static str),
+}
+
 /// The answer of GetBucketAcl and GetObjectAcl.
-pub fn access_control_policy(owner: &Owner, acl: CannedAcl) -> Reply {
+pub fn access_control_policy(owner: &Owner, grants: &[(ShownGrantee, Permission)]) -> Reply {
     let mut xml = XmlWriter::new();
     xml.root("AccessControlPolicy");
     owner.write(&mut xml);
     xml.open("AccessControlList");
-    xml.open("Grant");
-    xml.open_with("Grantee", &format!("{INSTANCE} xsi:type=\"CanonicalUser\""));
-    xml.text("ID", &owner.id);
-    xml.text("DisplayName", &owner.display_name);
-    xml.close("Grantee");
-    xml.text("Permission", "FULL_CONTROL");
-    xml.close("Grant");
-    for (group, permission) in acl.group_grants() {
+    for (grantee, permission) in grants {
         xml.open("Grant");
-        xml.open_with("Grantee", &format!("{INSTANCE} xsi:type=\"Group\""));
-        xml.text("URI", group);
+        match grantee {
+            ShownGrantee::User(user) => {
+                xml.open_with("Grantee", &format!("{INSTANCE} xsi:type=\"CanonicalUser\""));
+                xml.text("ID", &user.id);
+                xml.text("DisplayName", &user.display_name);
+            }
+            ShownGrantee::Group(uri) => {
+                xml.open_with("Grantee", &format!("{INSTANCE} xsi:type=\"Group\""));
+                xml.text("URI", uri);
+            }
+        }
         xml.close("Grantee");
-        xml.text("Permission", permission);
+        xml.text("Permission", name_of(&PERMISSIONS, permission));
         xml.close("Grant");
     }
     xml.close("AccessControlList");
@@ -39,7 +52,7 @@ pub fn ownership_controls(ownership: ObjectOwnership) -> Reply {
     let mut xml = XmlWriter::new();
     xml.root("OwnershipControls");
     xml.open("Rule");
-    xml.text("ObjectOwnership", ownership.as_str());
+    xml.text("ObjectOwnership", name_of(&OWNERSHIPS, &ownership));
     xml.close("Rule");
     xml.close("OwnershipControls");
     Reply::xml(xml.finish())

@@ -51,6 +51,8 @@ pub struct ListEntry {
     pub bytes: u64,
     /// Its storage class.
     pub storage_class: String,
+    /// Its owner, if that is not the bucket's.
+    pub owner: Option<Owner>,
 }
 
 /// A page of ListObjects.
@@ -108,7 +110,7 @@ impl Keys {
             }
             xml.number("Size", entry.bytes);
             if let Some(owner) = owner {
-                owner.write(xml);
+                entry.owner.as_ref().unwrap_or(owner).write(xml);
             }
             xml.text("StorageClass", &entry.storage_class);
             xml.close("Contents");

@@ -20,7 +20,7 @@ use bytes::Bytes;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use http::{Method, Response, StatusCode};
 
-pub use access::{access_control_policy, bucket_policy, ownership_controls, policy_status};
+pub use access::{ShownGrantee, access_control_policy, bucket_policy, ownership_controls, policy_status};
 pub use attributes::{AttributesAnswer, AttributesPart, PartsPage};
 pub use bucket::{BucketEntry, ListBucketsAnswer, bucket_created, bucket_location, deleted, head_bucket};
 pub use late::{LATE_DOCUMENT, STILL_AT_IT};

@@ -40,6 +40,7 @@ fn document(reply: &Reply) -> String {
 fn entry(key: &str) -> ListEntry {
     ListEntry {
         key: key.into(),
+        owner: None,
         last_modified: UnixMs(1_445_412_480_123),
         etag: ETag::parse("e"),
         checksum: Some((ChecksumAlgorithm::Crc64Nvme, ChecksumType::FullObject)),

@@ -92,6 +92,8 @@ pub struct VersionListEntry {
     pub last_modified: UnixMs,
     /// What it stands for; `None`: it is a delete marker.
     pub object: Option<ListedObject>,
+    /// Its owner, if that is not the bucket's.
+    pub owner: Option<Owner>,
 }
 
 /// What a listing of versions says of an object.
@@ -181,7 +183,7 @@ impl ListVersionsAnswer {
             xml.number("Size", object.bytes);
             xml.text("StorageClass", &object.storage_class);
         }
-        self.owner.write(xml);
+        entry.owner.as_ref().unwrap_or(&self.owner).write(xml);
         xml.close(element);
     }
 }
@@ -204,6 +206,7 @@ mod tests {
             is_latest: object.is_none(),
             last_modified: UnixMs(0),
             object,
+            owner: None,
         };
         let object = ListedObject {
             etag: ETag::parse("e"),

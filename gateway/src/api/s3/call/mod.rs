@@ -5,6 +5,7 @@ pub(crate) mod convert;
 pub(crate) mod errors;
 mod identity;
 pub(crate) mod level;
+pub(crate) mod owners;
 pub(crate) mod quota;
 mod reservation;
 
@@ -12,24 +13,22 @@ pub(crate) use identity::{Identity, identify, identify_signer, user_now};
 
 use crate::api::audit::{AUDIT, AuditLine};
 use crate::api::context::ApiContext;
-use crate::api::s3::answer::Owner;
-use crate::api::s3::call::authorize::{Caller, Needs, RequestFacts};
+use crate::api::s3::call::authorize::{Admission, Caller, Needs, RequestFacts};
 use crate::api::s3::call::level::KnownLevel;
 use crate::api::s3::error::{ErrorCode, Result};
 use crate::api::s3::io::answer_body::ObjectBytes;
 use crate::api::s3::io::late::Progress;
 use crate::api::s3::io::request_body::RequestBody;
 use crate::api::s3::{BodyPlan, Reply, S3Error};
-use crate::data::settings::Bucket;
 use crate::data::store::Store;
 use crate::memory::{Budget, Reservation};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 use tracing::info;
-use ullage_model::ids::UserId;
-use ullage_model::namespace::rows::{ANONYMOUS_USER, BucketRow, ROOT_USER};
+
+pub(crate) use owners::owner;
 
 /// Name of the root user, which no other may have.
 pub(crate) const ROOT_NAME: &str = "root";
@@ -53,8 +52,8 @@ pub(crate) struct Call<'a> {
     pub(crate) access_key: Option<&'a str>,
     /// What the operation needs its caller to be allowed.
     pub(crate) needs: Needs,
-    /// The bucket under whose settings that was found allowed before the body was read.
-    pub(crate) admitted: OnceLock<Arc<Bucket>>,
+    /// How that was found allowed before the body was read.
+    pub(crate) admitted: OnceLock<Admission>,
     /// What policies may ask of the request.
     pub(crate) request: RequestFacts<'a>,
     /// Names the request in what happens behind it.
@@ -144,26 +143,6 @@ pub(crate) async fn audited<T>(call: &Call<'_>, bucket: &str, change: BoxFuture<
     line.during(change, |error| error.code().as_str()).await
 }
 
-/// The canonical id of a user: what S3 calls an owner.
-pub(crate) fn owner(user: UserId) -> Owner {
-    Owner {
-        id: format!("{:064x}", user.0),
-        display_name: match user {
-            ROOT_USER => ROOT_NAME.to_owned(),
-            ANONYMOUS_USER => ANONYMOUS_NAME.to_owned(),
-            user => user.to_string(),
-        },
-    }
-}
-
 pub(crate) fn no_such_bucket(name: &str) -> S3Error {
     S3Error::from(ErrorCode::NoSuchBucket).with("BucketName", name)
-}
-
-/// Refuses with AccessDenied if the client expects another owner of the bucket.
-pub(crate) fn check_owner(expected: Option<&str>, bucket: &BucketRow) -> Result<()> {
-    match expected {
-        Some(expected) if expected != owner(bucket.creator).id => Err(ErrorCode::AccessDenied.into()),
-        _ => Ok(()),
-    }
 }

@@ -1,18 +1,18 @@
 //! Access control lists of buckets and objects, and whether they count in a bucket. What they come to is in
 //! [`crate::api::s3::call::authorize`].
 
-use super::bucket_documents::set_access;
-use super::headers;
-use super::operation::Here::{Partly, Yes};
+use super::asked_acl::{self, Owners};
+use super::bucket_documents::fresh;
+use super::operation::Here::Yes;
 use super::operation::{Handler, Operation, Work, answer, answer_bodiless, document};
-use super::public_access;
 use super::read::look_at;
 use super::versioning::{change_undone, shown as version_shown, version_name};
-use crate::api::s3::acl::{self, CannedAcl};
-use crate::api::s3::answer::{access_control_policy, deleted, ownership_controls};
-use crate::api::s3::call::authorize::Caller;
+use crate::api::s3::acl::{ACL_HEADER, GROUPS, RequestAcl, name_of, parse_ownership_controls};
+use crate::api::s3::answer::{ShownGrantee, access_control_policy, deleted, ownership_controls};
 use crate::api::s3::call::authorize::Needs;
-use crate::api::s3::call::{Body, Call, owner};
+use crate::api::s3::call::errors::write_error;
+use crate::api::s3::call::{Body, Call, audited, owners};
+use crate::api::s3::conditions::WriteCondition;
 use crate::api::s3::error::{ErrorCode, Result, S3Error};
 use crate::api::s3::limits::ACL_BODY_MAX;
 use crate::api::s3::requests::{BucketRequest, ObjectRequest};
@@ -21,9 +21,12 @@ use crate::api::s3::{Head, Reply};
 use crate::data::put::PutError;
 use crate::data::settings::{Bucket, bucket_ref};
 use crate::policy::Action;
+use futures::{FutureExt as _, TryFutureExt as _};
 use http::StatusCode;
-use ullage_model::ids::UserId;
-use ullage_model::namespace::rows::{self, BucketAccess};
+use ullage_model::namespace::FEATURES_LEVEL;
+use ullage_model::namespace::grants::{BucketGrantsRow, Grant, Grantee, OWNER_GRANT, SetObjectGrants};
+use ullage_model::namespace::identity::AccountId;
+use ullage_model::namespace::rows::{BucketAccess, CannedAcl, ObjectOwnership, VersionRow};
 
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
@@ -36,10 +39,9 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ..Operation::new("GetBucketAcl", Get.bucket(&["acl"]))
     },
     Operation {
-        here: Partly("canned lists, by header or as a document; other grants are 501"),
+        here: Yes("canned lists, `x-amz-grant-*` or a document; grantees by id, email address or group"),
         body: document(ACL_BODY_MAX),
-        headers: &["x-amz-acl"],
-        refuses: &[headers::GRANTS],
+        headers: &[ACL_HEADER],
         work: Work::Handler(&Handler {
             read: PutBucketAcl::read,
             needs: |it| Needs::of_bucket(Action::PutBucketAcl, &it.bucket),
@@ -58,11 +60,10 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ..Operation::new("GetObjectAcl", Get.object(&["acl"]))
     },
     Operation {
-        here: Partly("as PutBucketAcl; `versionId`"),
+        here: Yes("as PutBucketAcl; `versionId`"),
         parameters: &["versionId"],
         body: document(ACL_BODY_MAX),
-        headers: &["x-amz-acl"],
-        refuses: &[headers::GRANTS],
+        headers: &[ACL_HEADER],
         work: Work::Handler(&Handler {
             read: PutObjectAcl::read,
             needs: |it| Needs::of_version((Action::PutObjectAcl, Action::PutObjectVersionAcl), &it.object),
@@ -108,15 +109,15 @@ pub(super) const OPERATIONS: &[Operation] = &[
 pub struct PutBucketAcl {
     /// The bucket.
     pub bucket: String,
-    /// `x-amz-acl`, if the list is not in the body.
-    pub acl: Option<CannedAcl>,
+    /// The list, if it is not in the body.
+    pub acl: Option<RequestAcl>,
 }
 
 impl PutBucketAcl {
     fn read(head: &Head<'_>) -> Result<Self> {
         Ok(Self {
             bucket: BucketRequest::read(head)?.bucket,
-            acl: CannedAcl::parse_header(head)?,
+            acl: RequestAcl::parse_headers(head)?,
         })
     }
 }
@@ -126,195 +127,194 @@ impl PutBucketAcl {
 pub struct PutObjectAcl {
     /// The object.
     pub object: ObjectRequest,
-    /// `x-amz-acl`, if the list is not in the body.
-    pub acl: Option<CannedAcl>,
+    /// The list, if it is not in the body.
+    pub acl: Option<RequestAcl>,
 }
 
 impl PutObjectAcl {
     fn read(head: &Head<'_>) -> Result<Self> {
         Ok(Self {
             object: ObjectRequest::read(head)?,
-            acl: CannedAcl::parse_header(head)?,
+            acl: RequestAcl::parse_headers(head)?,
         })
     }
 }
 
-/// A canned list as rows keep it. What differs only in how much of its own an owner may do is the same here.
-pub(super) fn row_acl(acl: Option<CannedAcl>) -> rows::CannedAcl {
-    match acl {
-        None | Some(CannedAcl::Private | CannedAcl::BucketOwnerRead | CannedAcl::BucketOwnerFullControl) => {
-            rows::CannedAcl::Private
-        }
-        Some(CannedAcl::PublicRead) => rows::CannedAcl::PublicRead,
-        Some(CannedAcl::PublicReadWrite) => rows::CannedAcl::PublicReadWrite,
-        Some(CannedAcl::AuthenticatedRead) => rows::CannedAcl::AuthenticatedRead,
-    }
-}
-
-fn canned(acl: rows::CannedAcl) -> CannedAcl {
-    match acl {
-        rows::CannedAcl::Private => CannedAcl::Private,
-        rows::CannedAcl::PublicRead => CannedAcl::PublicRead,
-        rows::CannedAcl::PublicReadWrite => CannedAcl::PublicReadWrite,
-        rows::CannedAcl::AuthenticatedRead => CannedAcl::AuthenticatedRead,
-    }
-}
-
-fn row_ownership(ownership: acl::ObjectOwnership) -> rows::ObjectOwnership {
-    match ownership {
-        acl::ObjectOwnership::ObjectWriter => rows::ObjectOwnership::ObjectWriter,
-        acl::ObjectOwnership::BucketOwnerPreferred => rows::ObjectOwnership::BucketOwnerPreferred,
-        acl::ObjectOwnership::BucketOwnerEnforced => rows::ObjectOwnership::BucketOwnerEnforced,
-    }
-}
-
-fn ownership_of(bucket: &Bucket) -> acl::ObjectOwnership {
-    match bucket.row.access.ownership {
-        rows::ObjectOwnership::ObjectWriter => acl::ObjectOwnership::ObjectWriter,
-        rows::ObjectOwnership::BucketOwnerPreferred => acl::ObjectOwnership::BucketOwnerPreferred,
-        rows::ObjectOwnership::BucketOwnerEnforced => acl::ObjectOwnership::BucketOwnerEnforced,
-    }
-}
-
-/// Who may reach a bucket that is made.
-///
-/// # Errors
-/// InvalidBucketAclWithObjectOwnership for a list that grants something where none counts.
-pub(super) fn access_of_new(
-    acl: Option<CannedAcl>,
-    ownership: Option<acl::ObjectOwnership>,
-) -> Result<BucketAccess> {
-    let access = BucketAccess {
-        acl: row_acl(acl),
-        ownership: ownership.map(row_ownership).unwrap_or_default(),
-        block: None,
-    };
-    let enforced = access.ownership == rows::ObjectOwnership::BucketOwnerEnforced;
-    if enforced && access.acl != rows::CannedAcl::Private {
-        return Err(ErrorCode::InvalidBucketAclWithObjectOwnership.into());
-    }
-    Ok(access)
-}
-
-/// Refuses a list that grants something in a bucket where none counts, or where none is taken.
-///
-/// # Errors
-/// AccessControlListNotSupported; AccessDenied.
-pub(super) fn check_acl(bucket: &Bucket, acl: Option<CannedAcl>) -> Result<()> {
-    let enforced = bucket.row.access.ownership == rows::ObjectOwnership::BucketOwnerEnforced;
-    if enforced && acl.is_some_and(|acl| !acl.is_owners_alone()) {
-        return Err(ErrorCode::AccessControlListNotSupported.into());
-    }
-    public_access::check_acl(bucket, acl)
+/// Changes who may reach a bucket, under its present settings.
+pub(super) async fn set_access(
+    call: &Call<'_>,
+    name: &str,
+    change: impl Fn(&Bucket, &mut BucketAccess, &mut BucketGrantsRow) -> Result<()> + Send + Sync,
+) -> Result<()> {
+    let change = &change;
+    let done = call.decided(name, |actor, bucket| async move {
+        let (mut access, mut grants) = (bucket.access, bucket.grants_row().clone());
+        change(&bucket, &mut access, &mut grants).map_err(PutError::Refused)?;
+        Ok(call
+            .store
+            .set_bucket_grants(actor, &bucket, access, grants)
+            .await?)
+    });
+    let done = done.map_err(|error| write_error(error, &WriteCondition::Always));
+    audited(call, name, done.boxed()).await
 }
 
 /// GetBucketAcl.
 async fn get_bucket_acl(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
-    let bucket = call.bucket(&request.bucket).await?;
-    let acl = shown(&bucket, bucket.row.access.acl);
-    Ok(access_control_policy(&owner(bucket.row.creator), acl))
+    let bucket = fresh(call, &request.bucket).await?;
+    show(call, &bucket, Owners::of_bucket(bucket.creator), bucket.grants()).await
 }
 
 /// A list as it is answered: where none counts, the owner alone has everything.
-fn shown(bucket: &Bucket, acl: rows::CannedAcl) -> CannedAcl {
-    match bucket.row.access.ownership {
-        rows::ObjectOwnership::BucketOwnerEnforced => CannedAcl::Private,
-        _ => canned(acl),
+async fn show(call: &Call<'_>, bucket: &Bucket, owners: Owners, grants: &[Grant]) -> Result<Reply> {
+    let grants = if bucket.has_acls() { grants } else { &[OWNER_GRANT] };
+    let owner = call.named_owner(owners.own).await?;
+    let mut shown = Vec::new();
+    for &(grantee, permission) in grants {
+        let grantee = match grantee {
+            Grantee::Owner => ShownGrantee::User(owner.clone()),
+            Grantee::BucketOwner => ShownGrantee::User(call.named_owner(bucket.creator).await?),
+            Grantee::Id(user) => ShownGrantee::User(call.named_owner(user).await?),
+            group => ShownGrantee::Group(name_of(&GROUPS, &group)),
+        };
+        shown.push((grantee, permission));
     }
+    Ok(access_control_policy(&owner, &shown))
 }
 
-/// The list that a request says by its header or its document.
-async fn asked_acl(body: Body<'_>, header: Option<CannedAcl>, creator: UserId) -> Result<CannedAcl> {
+/// The list that a request says by its headers or its document.
+async fn read_acl(body: Body<'_>, headers: Option<&RequestAcl>) -> Result<RequestAcl> {
     let document = body.document().await?;
-    match header {
+    match headers {
         Some(_) if !document.is_empty() => Err(ErrorCode::UnexpectedContent.into()),
-        Some(acl) => Ok(acl),
+        Some(acl) => Ok(acl.clone()),
         None if document.is_empty() => Err(S3Error::new(
             ErrorCode::MissingSecurityHeader,
             "Your request was missing a required header: x-amz-acl, or an AccessControlPolicy as the body.",
         )),
-        None => CannedAcl::parse_document(&document, &owner(creator).id),
+        None => RequestAcl::parse_document(&document),
     }
+}
+
+/// As [`asked_acl::check`]. Where lists do not count Amazon replaces none; the first account has always taken a private one.
+fn check_replacement(bucket: &Bucket, grants: &[Grant]) -> Result<()> {
+    if !bucket.has_acls() && bucket.account() != AccountId::FIRST {
+        return Err(ErrorCode::AccessControlListNotSupported.into());
+    }
+    asked_acl::check(bucket, grants)
 }
 
 /// PutBucketAcl.
 async fn put_bucket_acl(call: &Call<'_>, body: Body<'_>, request: &PutBucketAcl) -> Result<Reply> {
-    let bucket = call.bucket(&request.bucket).await?;
-    let asked = asked_acl(body, request.acl, bucket.row.creator).await?;
-    let change = |bucket: &Bucket| {
-        check_acl(bucket, Some(asked))?;
-        Ok(BucketAccess {
-            acl: row_acl(Some(asked)),
-            ..bucket.row.access
-        })
-    };
-    set_access(call, &request.bucket, change).await?;
+    let owners = Owners::of_bucket(call.bucket(&request.bucket).await?.creator);
+    let asked = read_acl(body, request.acl.as_ref()).await?;
+    let grants = owners.resolve(call, &asked).await?;
+    let kept = asked_acl::of_bucket(call, grants.clone()).await?;
+    set_access(call, &request.bucket, |bucket, access, row| {
+        (access.acl, row.list) = kept.clone();
+        check_replacement(bucket, &grants)
+    })
+    .await?;
     Ok(Reply::empty(StatusCode::OK))
 }
 
 /// GetBucketOwnershipControls.
 async fn get_ownership(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
-    let bucket = call.bucket(&request.bucket).await?;
-    Ok(ownership_controls(ownership_of(&bucket)))
+    let bucket = fresh(call, &request.bucket).await?;
+    if bucket.grants_row().without_ownership_controls {
+        return Err(
+            S3Error::from(ErrorCode::OwnershipControlsNotFoundError).with("BucketName", &request.bucket)
+        );
+    }
+    Ok(ownership_controls(bucket.access.ownership))
 }
 
-/// PutBucketOwnershipControls. A bucket whose list grants something cannot be made one without lists.
+/// A bucket whose list grants something cannot be one without lists.
+pub(super) fn check_ownership(ownership: ObjectOwnership, grants: &[Grant]) -> Result<()> {
+    if ownership == ObjectOwnership::BucketOwnerEnforced && !asked_acl::is_owners_alone(grants) {
+        return Err(ErrorCode::InvalidBucketAclWithObjectOwnership.into());
+    }
+    Ok(())
+}
+
+/// PutBucketOwnershipControls.
 async fn put_ownership(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result<Reply> {
-    call.bucket(&request.bucket).await?;
-    let ownership = row_ownership(acl::ObjectOwnership::parse_document(&body.document().await?)?);
-    let change = |bucket: &Bucket| {
-        let access = bucket.row.access;
-        let enforced = ownership == rows::ObjectOwnership::BucketOwnerEnforced;
-        if enforced && access.acl != rows::CannedAcl::Private {
-            return Err(ErrorCode::InvalidBucketAclWithObjectOwnership.into());
-        }
-        Ok(BucketAccess { ownership, ..access })
-    };
-    set_access(call, &request.bucket, change).await?;
+    let ownership = parse_ownership_controls(&body.document().await?)?;
+    set_access(call, &request.bucket, |bucket, access, row| {
+        access.ownership = ownership;
+        row.without_ownership_controls = false;
+        check_ownership(ownership, bucket.grants())
+    })
+    .await?;
     Ok(Reply::empty(StatusCode::OK))
 }
 
 /// DeleteBucketOwnershipControls: lists count again.
 async fn delete_ownership(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
-    let change = |bucket: &Bucket| {
-        Ok(BucketAccess {
-            ownership: rows::ObjectOwnership::default(),
-            ..bucket.row.access
-        })
-    };
-    set_access(call, &request.bucket, change).await?;
+    let can_be_without = call.has_level(FEATURES_LEVEL).await?;
+    set_access(call, &request.bucket, |_, access, row| {
+        access.ownership = ObjectOwnership::ObjectWriter;
+        row.without_ownership_controls = can_be_without;
+        Ok(())
+    })
+    .await?;
     Ok(deleted())
+}
+
+fn owners_of(bucket: &Bucket, version: &VersionRow) -> Owners {
+    Owners::of_object(
+        bucket,
+        owners::of_version(bucket, version),
+        bucket.other_owner(&version.metadata),
+    )
 }
 
 /// GetObjectAcl.
 async fn get_object_acl(call: &Call<'_>, request: &ObjectRequest) -> Result<Reply> {
     let (found, bucket) = look_at(call, "GET", request.named(), None).await?;
-    let acl = shown(&bucket, found.version.metadata.acl);
-    let reply = access_control_policy(&owner(found.version.creator), acl);
+    let reply = show(
+        call,
+        &bucket,
+        owners_of(&bucket, &found.version),
+        found.version.metadata.grants(),
+    )
+    .await?;
     Ok(reply.with_version(version_shown(found.name)))
 }
 
 /// PutObjectAcl.
 async fn put_object_acl(call: &Call<'_>, body: Body<'_>, request: &PutObjectAcl) -> Result<Reply> {
-    let object = &request.object;
-    let version_id = object.version_id.as_deref();
-    let (found, _) = look_at(call, "PUT", object.named(), None).await?;
-    let asked = asked_acl(body, request.acl, found.version.creator).await?;
-    let name = (object.key.as_str(), version_name(version_id)?);
-    let set = call.decided_change(
-        &object.bucket,
-        name,
-        call.needs(),
-        |actor, bucket, seen| async move {
-            check_acl(&bucket, Some(asked)).map_err(PutError::Refused)?;
-            let (who, object) = ((actor, bucket_ref(&bucket)), (name.0.to_owned(), name.1));
-            let set = call.store.set_object_acl(who, object, seen, row_acl(Some(asked)));
-            Ok(set.await?)
-        },
-    );
+    let (bucket, key, version_id) = request.object.named();
+    let version = version_name(version_id)?;
+    let asked = &read_acl(body, request.acl.as_ref()).await?;
+    let has_lists = call.has_level(FEATURES_LEVEL).await?;
+    let set = call.decided_by_owner(bucket, (key, version), |actor, bucket, found, seen| async move {
+        let grants = owners_of(&bucket, &found)
+            .resolve(call, asked)
+            .await
+            .map_err(PutError::Refused)?;
+        check_replacement(&bucket, &grants).map_err(PutError::Refused)?;
+        let (bucket, key) = (bucket_ref(&bucket), key.to_owned());
+        if let Some(canned) = CannedAcl::of(&grants).filter(|_| !has_lists) {
+            return Ok(call
+                .store
+                .set_object_acl((actor, bucket), (key, version), seen, canned)
+                .await?);
+        }
+        let change = SetObjectGrants {
+            actor,
+            bucket,
+            key,
+            version,
+            stored_for: found.metadata.stored_for(),
+            seen: seen.map(|seen| (seen, found.metadata.grants().to_vec())),
+            grants,
+        };
+        Ok(call.store.set_object_grants(change).await?)
+    });
     let changed = set
         .await
-        .map_err(|error| change_undone(error, "PUT", &object.key, version_id))?;
+        .map_err(|error| change_undone(error, "PUT", key, version_id))?;
     Ok(Reply::empty(StatusCode::OK).with_version(version_shown(changed)))
 }
 
@@ -324,31 +324,5 @@ impl From<&ullage_model::namespace::grants::GrantsProblem> for crate::api::s3::S
             crate::api::s3::error::ErrorCode::InvalidRequest,
             problem.to_string(),
         )
-    }
-}
-
-/// The list that a new object is asked to have.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct AskedAcl(Option<CannedAcl>);
-
-impl AskedAcl {
-    pub(super) fn read(head: &Head<'_>) -> Result<Self> {
-        CannedAcl::parse_header(head).map(Self)
-    }
-
-    pub(super) fn is_given(&self) -> bool {
-        self.0.is_some()
-    }
-
-    pub(super) async fn apply(
-        &self,
-        _call: &Call<'_>,
-        _caller: &Caller,
-        bucket: &Bucket,
-        metadata: &mut rows::Metadata,
-    ) -> Result<()> {
-        check_acl(bucket, self.0)?;
-        metadata.acl = row_acl(self.0);
-        Ok(())
     }
 }

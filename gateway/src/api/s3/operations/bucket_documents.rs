@@ -10,7 +10,7 @@ use crate::data::put::PutError;
 use crate::data::settings::{Bucket, bucket_ref};
 use futures::{FutureExt as _, TryFutureExt as _};
 use std::sync::Arc;
-use ullage_model::namespace::rows::{BucketAccess, BucketDocumentKind};
+use ullage_model::namespace::rows::BucketDocumentKind;
 
 /// Answers a document as it was set.
 ///
@@ -91,22 +91,6 @@ pub(super) async fn set_checked(
             .store
             .set_bucket_document(actor, bucket_ref(&bucket), kind, document.clone());
         Ok(set.await?)
-    });
-    let done = done.map_err(|error| write_error(error, &WriteCondition::Always));
-    audited(call, name, done.boxed()).await
-}
-
-pub(super) async fn set_access(
-    call: &Call<'_>,
-    name: &str,
-    change: impl Fn(&Bucket) -> Result<BucketAccess> + Send + Sync,
-) -> Result<()> {
-    let done = call.decided(name, |actor, bucket| {
-        let access = change(&bucket).map_err(PutError::Refused);
-        async move {
-            let set = call.store.set_bucket_access(actor, bucket_ref(&bucket), access?);
-            Ok(set.await?)
-        }
     });
     let done = done.map_err(|error| write_error(error, &WriteCondition::Always));
     audited(call, name, done.boxed()).await

@@ -2,23 +2,29 @@
 //! [`crate::api::s3::call::authorize`].
 
 use super::bucket_documents;
-use super::operation::Here::{Partly, Yes};
+use super::operation::Here::Yes;
 use super::operation::{Handler, Operation, Work, answer, answer_bodiless, document};
 use super::public_access;
 use crate::api::s3::Reply;
 use crate::api::s3::answer::{bucket_policy, deleted, policy_status};
 use crate::api::s3::call::authorize::Needs;
-use crate::api::s3::call::errors::s3_error;
-use crate::api::s3::call::{Body, Call};
+use crate::api::s3::call::errors::{s3_error, write_error};
+use crate::api::s3::call::{Body, Call, audited};
+use crate::api::s3::conditions::WriteCondition;
 use crate::api::s3::error::{ErrorCode, Result, S3Error};
 use crate::api::s3::limits::BUCKET_POLICY_BYTES_MAX;
 use crate::api::s3::requests::BucketRequest;
 use crate::api::s3::route::Verb::{Delete, Get, Put};
+use crate::data::put::PutError;
 use crate::data::settings::Bucket;
 use crate::data::store::Store;
-use crate::policy::{Action, Policy, PolicyError, PolicyKind};
+use crate::error::Error;
+use crate::policy::{Action, Member, Policy, PolicyError, PolicyKind};
+use futures::{FutureExt as _, TryFutureExt as _};
 use http::StatusCode;
 use std::collections::BTreeSet;
+use ullage_model::command::Actor;
+use ullage_model::namespace::identity::{AccountId, AccountName, Kind};
 use ullage_model::namespace::rows::BucketDocumentKind;
 
 pub(super) const OPERATIONS: &[Operation] = &[
@@ -32,7 +38,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ..Operation::new("GetBucketPolicy", Get.bucket(&["policy"]))
     },
     Operation {
-        here: Partly("up to 20 KiB; see [access.md](access.md) for what a policy may say"),
+        here: Yes("up to 20 KiB; see [access.md](access.md) for what a policy may say"),
         body: document(BUCKET_POLICY_BYTES_MAX),
         work: Work::Handler(&Handler {
             read: BucketRequest::read,
@@ -65,6 +71,7 @@ const ABSENT: (BucketDocumentKind, ErrorCode) = (BucketDocumentKind::Policy, Err
 
 /// GetBucketPolicy.
 async fn get_policy(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
+    own_account(call, request).await?;
     let document = bucket_documents::document(call, request, ABSENT.0, ABSENT.1).await?;
     Ok(bucket_policy(document))
 }
@@ -79,31 +86,95 @@ async fn get_policy_status(call: &Call<'_>, request: &BucketRequest) -> Result<R
 
 /// PutBucketPolicy. Kept as it was written, once it is understood whole.
 async fn put_policy(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result<Reply> {
+    let account = own_account(call, request).await?;
     let document = body.document().await?;
-    let (text, policy) = understood(call.store, &request.bucket, &document).await?;
-    let kind = BucketDocumentKind::Policy;
-    let check = |bucket: &Bucket| public_access::check_policy(bucket, &policy);
-    bucket_documents::set_checked(call, request, kind, Some(text), check).await?;
+    let policy = &BucketPolicy::read(call.store, (account, &request.bucket), &document).await?;
+    let done = call.decided(&request.bucket, |actor, bucket| async move {
+        policy.set(call.store, actor, &bucket).await
+    });
+    let done = done.map_err(|error| write_error(error, &WriteCondition::Always));
+    audited(call, &request.bucket, done.boxed()).await?;
     Ok(Reply::empty(StatusCode::NO_CONTENT))
 }
 
-/// The text to be stored of a policy for `bucket`, and what it says.
+/// The bucket's account. Its policy is no other account's to see or change, whatever it says.
+async fn own_account(call: &Call<'_>, request: &BucketRequest) -> Result<AccountId> {
+    let account = call.bucket(&request.bucket).await?.account();
+    match call.caller.account().unwrap_or(AccountId::FIRST) {
+        of_caller if of_caller == account || call.caller.is_root() => Ok(account),
+        _ => Err(ErrorCode::MethodNotAllowed.into()),
+    }
+}
+
+/// A bucket's policy that is understood whole.
+#[derive(Debug)]
+pub(crate) struct BucketPolicy {
+    text: String,
+    policy: Policy,
+    /// The other accounts that it names.
+    accounts: Vec<AccountId>,
+}
+
+impl BucketPolicy {
+    /// Reads a policy for the bucket of this account and name.
+    ///
+    /// # Errors
+    /// MalformedPolicy for what is not understood or names somebody that there is not; NotImplemented for what older gateways of
+    /// the cluster could not read; that the metadata service does not answer.
+    pub(crate) async fn read(
+        store: &Store,
+        (account, bucket): (AccountId, &str),
+        document: &[u8],
+    ) -> Result<Self> {
+        // What is stored has no byte order mark: gateways of the first release could not read it.
+        let text = ullage_model::text::decode(document)
+            .map_err(|_| malformed("Policies must be valid JSON in UTF-8."))?
+            .into_owned();
+        let policy = Policy::parse(&text, PolicyKind::Bucket(bucket))?;
+        check_level(store, &policy).await?;
+        let accounts = check_principals(store, account, &policy).await?;
+        Ok(Self {
+            text,
+            policy,
+            accounts,
+        })
+    }
+
+    /// Makes it the bucket's.
+    ///
+    /// # Errors
+    /// AccessDenied for a public one where none is taken; what the command fails with.
+    pub(crate) async fn set(
+        &self,
+        store: &Store,
+        actor: Actor,
+        bucket: &Bucket,
+    ) -> std::result::Result<(), PutError<S3Error>> {
+        public_access::check_policy(bucket, &self.policy).map_err(PutError::Refused)?;
+        Ok(store
+            .set_bucket_policy(actor, bucket, self.text.clone(), self.accounts.clone())
+            .await?)
+    }
+}
+
+/// Refuses a policy that gateways of the release before could not read, as long as there may be some.
 ///
 /// # Errors
-/// MalformedPolicy for what is not understood whole or names a user that there is not; that the metadata service does not
-/// answer.
-pub(crate) async fn understood(store: &Store, bucket: &str, document: &[u8]) -> Result<(String, Policy)> {
-    // What is stored has no byte order mark: gateways of the first release could not read it.
-    let text = ullage_model::text::decode(document)
-        .map_err(|_| malformed("Policies must be valid JSON in UTF-8."))?
-        .into_owned();
-    let policy = Policy::parse(&text, PolicyKind::Bucket(bucket)).map_err(|error| malformed(&error))?;
-    check_users(store, &policy).await?;
-    Ok((text, policy))
+/// NotImplemented; that the metadata service does not answer.
+pub(crate) async fn check_level(store: &Store, policy: &Policy) -> Result<()> {
+    if !policy.is_of_level_6() || store.has_identities().await.map_err(s3_error)? {
+        return Ok(());
+    }
+    Err(S3Error::new(
+        ErrorCode::NotImplemented,
+        "The policy has a principal, an action or a condition key that can be used when the upgrade of this \
+         store has been finalized: `ullage admin upgrade finalize`.",
+    ))
 }
 
 /// DeleteBucketPolicy.
 async fn delete_policy(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
+    own_account(call, request).await?;
     let kind = BucketDocumentKind::Policy;
     bucket_documents::set(call, request, kind, None).await?;
     Ok(deleted())
@@ -119,21 +190,45 @@ impl From<PolicyError> for S3Error {
     }
 }
 
-/// A name that no user has is a mistake: what it was meant to grant or deny, it would not.
-async fn check_users(store: &Store, policy: &Policy) -> Result<()> {
-    let named: BTreeSet<String> = policy
-        .members_named()
-        .filter_map(|(_, member)| match member {
-            crate::policy::Member::User(name) => Some(name.clone()),
-            _ => None,
-        })
-        .collect();
-    let named = named.into_iter().collect();
-    let unknown = store.without_user(named).await.map_err(s3_error)?;
-    match unknown.first() {
-        None => Ok(()),
-        Some(name) => Err(malformed(format!(
-            "Invalid principal in policy: there is no user {name:?}."
-        ))),
+/// A name that nobody has is a mistake: what it was meant to grant or deny, it would not. Answers the other accounts named.
+async fn check_principals(store: &Store, own: AccountId, policy: &Policy) -> Result<Vec<AccountId>> {
+    let unknown = |what: String| malformed(format!("Invalid principal in policy: there is no {what}."));
+    let named: BTreeSet<_> = policy.members_named().collect();
+    let mut others = BTreeSet::new();
+    for (number, member) in named {
+        let mut account = number.unwrap_or(own);
+        if account != own && !others.contains(&account) {
+            match store.account(AccountName::Id(account)).await.map_err(s3_error)? {
+                Some(_) => others.extend([account]),
+                // So that policies written for Amazon go on working there.
+                None if own == AccountId::FIRST => account = own,
+                None => return Err(unknown(format!("account {account}"))),
+            }
+        }
+        let (kind, word, name) = match member {
+            Member::User(name) => (Kind::User, "user", name),
+            Member::Role(name) => (Kind::Role, "role", name),
+            Member::Root | Member::Session(_) | Member::FederatedUser(_) => continue,
+        };
+        if !is_there(store, account, kind, name).await.map_err(s3_error)? {
+            return Err(unknown(format!("{word} {name:?} in account {account}")));
+        }
     }
+    Ok(others.into_iter().collect())
+}
+
+/// Whether an account has a user or a role of just this path and name.
+async fn is_there(
+    store: &Store,
+    account: AccountId,
+    kind: Kind,
+    named: &str,
+) -> std::result::Result<bool, Error> {
+    if !store.has_identities().await? {
+        return store.has_principal(account, kind, named).await;
+    }
+    let found = store
+        .entity(account, kind, named.rsplit('/').next().unwrap_or(named))
+        .await?;
+    Ok(found.is_some_and(|it| format!("{}{}", it.row.path, it.row.name) == format!("/{named}")))
 }

@@ -1,17 +1,20 @@
 //! Operations on buckets.
 
-use super::acl::access_of_new;
+use super::acl::check_ownership;
+use super::asked_acl::{self, Owners};
 use super::headers;
 use super::operation::Here::{Partly, Yes};
 use super::operation::{Handler, Operation, Work, answer, answer_bodiless, document};
+use super::public_access;
 use crate::api::limits::{BUCKETS_JUDGED_AT_ONCE, LISTED_BYTES};
-use crate::api::s3::acl::{CannedAcl, ObjectOwnership};
+use crate::api::s3::acl::{ACL_HEADER, OWNERSHIP_HEADER, RequestAcl, parse_ownership_header};
 use crate::api::s3::answer::{
-    BucketEntry, ListBucketsAnswer, bucket_created, bucket_location, deleted, head_bucket,
+    BucketEntry, ListBucketsAnswer, bucket_created, bucket_location, deleted, head_bucket, tagging_document,
 };
 use crate::api::s3::call::authorize::{Need, Needs, RequestDetails};
 use crate::api::s3::call::errors::{s3_error, write_error};
-use crate::api::s3::call::{Body, Call, audited, owner};
+use crate::api::s3::call::owners::shown_as;
+use crate::api::s3::call::{Body, Call, audited};
 use crate::api::s3::conditions::WriteCondition;
 use crate::api::s3::error::{ErrorCode, Result, S3Error};
 use crate::api::s3::limits::{CREATE_BUCKET_BODY_MAX, LIST_BUCKETS_MAX};
@@ -27,14 +30,18 @@ use crate::data::put::PutError;
 use crate::error::Error;
 use crate::policy::Action;
 use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _, TryStreamExt as _};
-use ullage_model::namespace::rows::{BucketAccess, BucketRow};
+use ullage_model::command::Actor;
+use ullage_model::namespace::FEATURES_LEVEL;
+use ullage_model::namespace::grants::{BucketGrantsRow, NewBucket, OWNER_GRANT};
+use ullage_model::namespace::identity::AccountId;
+use ullage_model::namespace::rows::{BucketAccess, BucketRow, ObjectOwnership};
 use ullage_model::rejection::Rejection;
 
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         here: Yes(
-            "`prefix`, `max-buckets`, `continuation-token`, `bucket-region`. Without `s3:ListAllMyBuckets` \
-             those that the caller may list",
+            "those of the caller's account; `prefix`, `max-buckets`, `continuation-token`, `bucket-region`. \
+             A user of the first account without `s3:ListAllMyBuckets` sees those that it may list",
         ),
         parameters: &["prefix", "max-buckets", "continuation-token", "bucket-region"],
         work: Work::Handler(&Handler {
@@ -48,14 +55,14 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         here: Partly(
             "names as S3 has them; buckets of 0.1.0 with a dot beside a hyphen stay. `LocationConstraint` \
-             must be the gateway's region; canned ACLs and object ownership; object lock, tags and \
+             must be the gateway's region; ACLs, object ownership, object lock and tags, all or nothing; \
              directory buckets are 501. Making one's own bucket again succeeds in `us-east-1` and answers \
-             BucketAlreadyOwnedByYou (409) elsewhere, and everywhere with a canned ACL or an object \
-             ownership, which it would not change",
+             BucketAlreadyOwnedByYou (409) elsewhere, and everywhere with one of these settings, which it \
+             would not change",
         ),
         body: document(CREATE_BUCKET_BODY_MAX),
-        headers: &["x-amz-acl"],
-        refuses: &[headers::GRANTS, headers::OTHER_BUCKETS],
+        headers: &[ACL_HEADER, OWNERSHIP_HEADER],
+        refuses: &[headers::OTHER_BUCKETS],
         work: Work::Handler(&Handler {
             read: CreateBucket::read,
             // One decision for the region asked for.
@@ -135,31 +142,44 @@ impl ListBuckets {
 pub struct CreateBucket {
     /// The bucket.
     pub bucket: String,
-    /// `x-amz-acl`
-    pub acl: Option<CannedAcl>,
+    /// `x-amz-acl` or `x-amz-grant-*`
+    pub acl: Option<RequestAcl>,
     /// `x-amz-object-ownership`
     pub ownership: Option<ObjectOwnership>,
+    /// `x-amz-bucket-object-lock-enabled`
+    pub object_lock: bool,
 }
 
 impl CreateBucket {
     fn read(head: &Head<'_>) -> Result<Self> {
         Ok(Self {
             bucket: bucket(head)?,
-            acl: CannedAcl::parse_header(head)?,
-            ownership: ObjectOwnership::parse_header(head)?,
+            acl: RequestAcl::parse_headers(head)?,
+            ownership: parse_ownership_header(head)?,
+            object_lock: match head
+                .amz(OBJECT_LOCK)?
+                .unwrap_or_default()
+                .to_ascii_lowercase()
+                .as_str()
+            {
+                "" | "false" => false,
+                "true" => true,
+                other => return Err(S3Error::argument(OBJECT_LOCK, other, "It must be true or false")),
+            },
         })
     }
 }
 
+const OBJECT_LOCK: &str = "x-amz-bucket-object-lock-enabled";
 /// The region in which making one's own bucket again succeeds.
 const LENIENT_REGION: &str = "us-east-1";
 /// Buckets that one page looks at for a caller who may not see all: then it ends, however few it has.
 const LOOKED_AT_MAX: usize = 1000;
 
-/// ListBuckets. All users are one account, so whoever may list its buckets sees all of them; others see those that
-/// they may list the objects of.
+/// ListBuckets: those of the caller's account.
 async fn list(call: &Call<'_>, request: &ListBuckets) -> Result<Reply> {
     let all = call.may_see_all_buckets()?;
+    let account = AccountId::of(call.caller.actor.user);
     let most = request.max_buckets.unwrap_or(LIST_BUCKETS_MAX);
     let memory = memory(call, most, LISTED_BYTES.1).await?;
     let limit = most as usize;
@@ -170,7 +190,7 @@ async fn list(call: &Call<'_>, request: &ListBuckets) -> Result<Reply> {
     while more && buckets.len() < limit && looked_at < LOOKED_AT_MAX.max(limit) {
         let page = call
             .store
-            .buckets(prefix.clone(), after.take(), limit - buckets.len())
+            .buckets_of(account, prefix.clone(), after.take(), limit - buckets.len())
             .await;
         let (rows, is_more) = page.map_err(s3_error)?;
         looked_at += rows.len();
@@ -195,7 +215,7 @@ async fn list(call: &Call<'_>, request: &ListBuckets) -> Result<Reply> {
         .filter(|_| more)
         .map(|name| Position::AfterKey(name).encode());
     let answer = ListBucketsAnswer {
-        owner: owner(call.caller.actor.user),
+        owner: call.named_owner(call.caller.actor.user).await?,
         buckets,
         next,
         prefix: request.prefix.clone(),
@@ -222,21 +242,15 @@ async fn listable(call: &Call<'_>, rows: Vec<BucketRow>) -> Result<Vec<BucketRow
 /// CreateBucket.
 async fn create(call: &Call<'_>, body: Body<'_>, request: &CreateBucket) -> Result<Reply> {
     call.require_identity()?;
-    let access = access_of_new(request.acl, request.ownership)?;
     let document = CreateBucketBody::parse(&body.document().await?)?;
     document.check_region(call.region)?;
-    let made = make(call, request, document.location_constraint, access);
-    audited(call, &request.bucket, made.boxed()).await
+    audited(call, &request.bucket, make(call, request, &document).boxed()).await
 }
 
-async fn make(
-    call: &Call<'_>,
-    request: &CreateBucket,
-    location: Option<String>,
-    access: BucketAccess,
-) -> Result<Reply> {
+async fn make(call: &Call<'_>, request: &CreateBucket, document: &CreateBucketBody) -> Result<Reply> {
     let name = &request.bucket;
-    let needs = needs_of_new(request, location);
+    let needs = needs_of_new(request, document);
+    let has_settings = needs.len() > 1;
     let made = call.decided_without_bucket(&needs, |actor| async move {
         if let Err(refused) = check_new_bucket_name(name) {
             // Who makes an old bucket again is answered as for any other.
@@ -245,14 +259,26 @@ async fn make(
                 found => drop(found?),
             }
         }
-        Ok(call.store.create_bucket(actor, name, call.region, access).await?)
+        let new = new_bucket(call, actor, request, document)
+            .await
+            .map_err(PutError::Refused)?;
+        if new.grants == BucketGrantsRow::default() && new.tags.is_none() && !new.object_lock {
+            return Ok(call
+                .store
+                .create_bucket(actor, name, call.region, new.access)
+                .await?);
+        }
+        call.require_level(FEATURES_LEVEL, "Making a bucket with tags or object lock")
+            .await
+            .map_err(PutError::Refused)?;
+        Ok(call.store.create_bucket_with(new).await?)
     });
     match made.await {
         Ok(_) => Ok(bucket_created(name)),
         Err(PutError::Failed(Error::Rejected(Rejection::BucketExists { creator, .. }))) => {
-            if creator != call.caller.actor.user {
+            if shown_as(creator) != shown_as(call.caller.actor.user) {
                 Err(S3Error::from(ErrorCode::BucketAlreadyExists).with("BucketName", name))
-            } else if call.region == LENIENT_REGION && request.acl.is_none() && request.ownership.is_none() {
+            } else if call.region == LENIENT_REGION && !has_settings {
                 Ok(bucket_created(name))
             } else {
                 Err(S3Error::from(ErrorCode::BucketAlreadyOwnedByYou).with("BucketName", name))
@@ -262,8 +288,52 @@ async fn make(
     }
 }
 
+/// The bucket that is asked for, if its settings go together and its account takes them.
+async fn new_bucket(
+    call: &Call<'_>,
+    actor: Actor,
+    request: &CreateBucket,
+    document: &CreateBucketBody,
+) -> Result<NewBucket> {
+    let account = AccountId::of(actor.user);
+    let grants = match &request.acl {
+        Some(asked) => Owners::of_bucket(actor.user).resolve(call, asked).await?,
+        None => vec![OWNER_GRANT],
+    };
+    let ownership = request.ownership.unwrap_or_default();
+    check_ownership(ownership, &grants)?;
+    if !asked_acl::is_owners_alone(&grants) {
+        let block = public_access::of_account(call, account).await?;
+        public_access::check_acl(block.is_some_and(|it| it.block_public_acls), &grants)?;
+    }
+    let (acl, list) = asked_acl::of_bucket(call, grants).await?;
+    Ok(NewBucket {
+        actor,
+        name: request.bucket.clone(),
+        region: call.region.to_owned(),
+        now: call.shared.clock.wall(),
+        access: BucketAccess {
+            acl,
+            ownership,
+            block: None,
+        },
+        grants: BucketGrantsRow {
+            list,
+            // Buckets of the first account have always begun with `ObjectWriter`.
+            without_ownership_controls: request.ownership.is_none() && account != AccountId::FIRST,
+            policy_accounts: Vec::new(),
+        },
+        tags: document
+            .tags
+            .as_ref()
+            .filter(|tags| !tags.0.is_empty())
+            .map(tagging_document),
+        object_lock: request.object_lock,
+    })
+}
+
 /// What making a bucket needs: more where more is asked for with it.
-fn needs_of_new(request: &CreateBucket, location: Option<String>) -> Vec<Need> {
+fn needs_of_new(request: &CreateBucket, document: &CreateBucketBody) -> Vec<Need> {
     let mut actions = vec![Action::CreateBucket];
     if request.acl.is_some() {
         actions.push(Action::PutBucketAcl);
@@ -271,8 +341,19 @@ fn needs_of_new(request: &CreateBucket, location: Option<String>) -> Vec<Need> {
     if request.ownership.is_some() {
         actions.push(Action::PutBucketOwnershipControls);
     }
+    if request.object_lock {
+        actions.extend([
+            Action::PutBucketObjectLockConfiguration,
+            Action::PutBucketVersioning,
+        ]);
+    }
+    let tags = document.tags.clone().map(|tags| tags.0).unwrap_or_default();
+    if !tags.is_empty() {
+        actions.push(Action::TagResource);
+    }
     let said = RequestDetails {
-        location,
+        location: document.location_constraint.clone(),
+        tags,
         ..RequestDetails::default()
     };
     let needs = actions

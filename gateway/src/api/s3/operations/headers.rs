@@ -18,15 +18,6 @@ const fn unless(name: &'static str, unless: &'static [&'static str]) -> RefusedH
     RefusedHeader { name, unless }
 }
 
-/// Access control lists other than canned ones.
-pub(super) const GRANTS: &[RefusedHeader] = &[
-    always("x-amz-grant-full-control"),
-    always("x-amz-grant-read"),
-    always("x-amz-grant-read-acp"),
-    always("x-amz-grant-write"),
-    always("x-amz-grant-write-acp"),
-];
-
 /// Retentions that begin with an event.
 pub(super) const EVENT_HOLD: &[RefusedHeader] = &[
     unless("x-amz-object-lock-event-hold", &["OFF"]),
@@ -44,7 +35,6 @@ pub(super) const INTO_OBJECT: &[RefusedHeader] =
 /// Buckets of kinds that there are none of here.
 pub(super) const OTHER_BUCKETS: &[RefusedHeader] = &[
     unless("x-amz-bucket-namespace", &["global"]),
-    unless("x-amz-bucket-object-lock-enabled", &["false"]),
 ];
 
 /// The end of an upload that was begun at a time.

@@ -4,10 +4,11 @@ use super::operation::Here::Yes;
 use super::operation::{Handler, Operation, Work, answer_bodiless};
 use crate::api::limits::LISTED_BYTES;
 use crate::api::s3::answer::{ListEntry, ListObjectsAnswer, ListObjectsV2Answer};
+use crate::api::s3::call::Call;
 use crate::api::s3::call::authorize::Needs;
 use crate::api::s3::call::convert::{algorithm, etag, kind, time};
 use crate::api::s3::call::errors::{s3_error, write_error};
-use crate::api::s3::call::{Call, owner};
+use crate::api::s3::call::owners::OtherWriters;
 use crate::api::s3::conditions::WriteCondition;
 use crate::api::s3::error::{Result, S3Error};
 use crate::api::s3::listing::{ListingScope, owned, position, scope};
@@ -115,12 +116,13 @@ impl ListObjectsV2 {
 async fn objects(call: &Call<'_>, request: &ListObjects) -> Result<Reply> {
     let memory = memory(call, request.scope.max_keys, LISTED_BYTES.0).await?;
     let marker = Some(request.marker.clone()).filter(|marker| !marker.is_empty());
-    let (bucket, page) = page(call, &request.scope, marker).await?;
+    let (bucket, mut page) = page(call, &request.scope, marker).await?;
+    page.name_owners(call, &bucket).await?;
     let answer = ListObjectsAnswer {
         next_marker: page.next.map(|next| next.text().to_owned()),
         entries: page.entries,
         common_prefixes: page.common_prefixes,
-        owner: owner(bucket.creator),
+        owner: call.named_owner(bucket.creator).await?,
     };
     Ok(held(memory, answer.into_reply(request)))
 }
@@ -132,12 +134,15 @@ async fn objects_v2(call: &Call<'_>, request: &ListObjectsV2) -> Result<Reply> {
         Some(position) => Some(position.text().to_owned()),
         None => request.start_after.clone().filter(|after| !after.is_empty()),
     };
-    let (bucket, page) = page(call, &request.scope, after).await?;
+    let (bucket, mut page) = page(call, &request.scope, after).await?;
+    if request.fetch_owner {
+        page.name_owners(call, &bucket).await?;
+    }
     let answer = ListObjectsV2Answer {
         next: page.next.as_ref().map(Position::encode),
         entries: page.entries,
         common_prefixes: page.common_prefixes,
-        owner: owner(bucket.creator),
+        owner: call.named_owner(bucket.creator).await?,
     };
     Ok(held(memory, answer.into_reply(request)))
 }
@@ -161,9 +166,22 @@ pub(super) fn held(memory: Reservation, mut reply: Reply) -> Reply {
 #[derive(Default)]
 struct Page {
     entries: Vec<ListEntry>,
+    other_writers: OtherWriters,
     common_prefixes: Vec<String>,
     /// The last entry, if there is more behind it.
     next: Option<Position>,
+}
+
+impl Page {
+    async fn name_owners(&mut self, call: &Call<'_>, bucket: &BucketRow) -> Result<()> {
+        for (place, owner) in std::mem::take(&mut self.other_writers)
+            .owners(call, bucket)
+            .await?
+        {
+            self.entries[place].owner = Some(owner);
+        }
+        Ok(())
+    }
 }
 
 /// Fills a page. The table may answer with fewer entries than asked for and a place to go on.
@@ -197,7 +215,10 @@ async fn fill(
     while request.limit > 0 {
         let reply = call.store.list(bucket, request.clone()).await?;
         let last_prefix = reply.common_prefixes.last().cloned();
-        page.entries.extend(reply.objects.into_iter().map(entry));
+        for (key, row) in reply.objects {
+            page.other_writers.note(bucket, page.entries.len(), &key, &row);
+            page.entries.push(entry((key, row)));
+        }
         page.common_prefixes.extend(reply.common_prefixes);
         request.limit = limit - (page.entries.len() + page.common_prefixes.len()).min(limit);
         // A place to go on that does not lead on would be asked for for ever.
@@ -224,5 +245,6 @@ fn entry((key, row): (String, LiveRow)) -> ListEntry {
         checksum: row.checksum.map(|(named, of)| (algorithm(named), kind(of))),
         bytes: row.bytes,
         storage_class: row.class,
+        owner: None,
     }
 }

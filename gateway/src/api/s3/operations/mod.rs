@@ -4,6 +4,7 @@
 //! A new operation is a row in its family's file, taken from `not_offered.rs`; a new family is a file and its line in `FAMILIES`.
 
 mod acl;
+mod asked_acl;
 mod append;
 pub(super) mod attributes;
 mod bucket_documents;
@@ -51,12 +52,11 @@ use crate::api::s3::call::{Answer, Body, Call};
 use crate::api::s3::error::{ErrorCode, Result};
 use crate::api::s3::{Head, S3Error};
 
-pub(crate) use bucket_policy::understood as understood_bucket_policy;
+pub(crate) use bucket_policy::{BucketPolicy, check_level as check_policy_level};
 pub(crate) use cors::{add_headers as add_cors_headers, preflight};
 pub use headers::RefusedHeader;
 pub use operation::{Here, Operation};
 pub(crate) use post::{POST_OBJECT, Posted, post_object};
-pub(crate) use public_access::check_policy as check_public_policy;
 pub(crate) use write::PUT_OBJECT;
 
 /// One line for each family. Their order decides nothing.

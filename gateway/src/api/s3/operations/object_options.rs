@@ -1,7 +1,7 @@
 //! What every request that makes an object may ask for beside its bytes, headers and tags, and what reads tell of it. Each family
 //! reads and judges its own part.
 
-use super::acl::AskedAcl;
+use super::asked_acl::AskedAcl;
 use super::encryption::AskedEncryption;
 use super::object_lock::{self, AskedLock};
 use super::{lifecycle, replication, website};

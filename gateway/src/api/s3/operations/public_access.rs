@@ -1,23 +1,30 @@
 //! What keeps out the public, whatever lists and policies say, and what these settings refuse. What they keep from counting is in
 //! [`crate::api::s3::call::authorize`].
 
+use super::acl::set_access;
+use super::bucket_documents::fresh;
 use super::operation::Here::Yes;
 use super::operation::{Handler, Operation, Work, answer, answer_bodiless, document};
-use crate::api::s3::Reply;
-use crate::api::s3::acl::CannedAcl;
+use crate::api::s3::accepted::ACCOUNT;
 use crate::api::s3::answer::deleted;
 use crate::api::s3::call::authorize::Needs;
-use crate::api::s3::call::{Body, Call};
+use crate::api::s3::call::errors::{s3_error, write_error};
+use crate::api::s3::call::{Body, Call, audited};
+use crate::api::s3::conditions::WriteCondition;
 use crate::api::s3::error::{ErrorCode, Result, S3Error};
 use crate::api::s3::limits::{ACL_BODY_MAX, XML_TEXT_BYTES_MAX};
-use crate::api::s3::operations::bucket_documents::set_access;
 use crate::api::s3::requests::BucketRequest;
 use crate::api::s3::route::Verb::{Delete, Get, Put};
 use crate::api::s3::xml::{XmlReader, XmlWriter};
+use crate::api::s3::{Head, Reply};
 use crate::data::settings::Bucket;
 use crate::policy::{Action, Policy};
+use futures::{FutureExt as _, TryFutureExt as _};
 use http::StatusCode;
-use ullage_model::namespace::rows::{self, BucketAccess};
+use ullage_model::namespace::FEATURES_LEVEL;
+use ullage_model::namespace::grants::Grant;
+use ullage_model::namespace::identity::AccountId;
+use ullage_model::namespace::rows::PublicAccessBlock;
 
 pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
@@ -51,93 +58,108 @@ pub(super) const OPERATIONS: &[Operation] = &[
         }),
         ..Operation::new("DeletePublicAccessBlock", Delete.bucket(&["publicAccessBlock"]))
     },
+    Operation {
+        here: Yes("GetPublicAccessBlock of S3 Control"),
+        headers: &[ACCOUNT],
+        work: Work::Handler(&Handler {
+            read: account_named,
+            needs: |_| Needs::of_bucket(Action::GetAccountPublicAccessBlock, ""),
+            perform: |call, body, it| answer_bodiless(body, get_of_account(call, *it)),
+        }),
+        ..Operation::new(
+            "GetAccountPublicAccessBlock",
+            Get.object(&[]).with_header(ACCOUNT),
+        )
+    },
+    Operation {
+        here: Yes("PutPublicAccessBlock of S3 Control"),
+        headers: &[ACCOUNT],
+        body: document(ACL_BODY_MAX),
+        work: Work::Handler(&Handler {
+            read: account_named,
+            needs: |_| Needs::of_bucket(Action::PutAccountPublicAccessBlock, ""),
+            perform: |call, body, it| answer(put_of_account(call, body, *it)),
+        }),
+        ..Operation::new(
+            "PutAccountPublicAccessBlock",
+            Put.object(&[]).with_header(ACCOUNT),
+        )
+    },
+    Operation {
+        here: Yes("DeletePublicAccessBlock of S3 Control"),
+        headers: &[ACCOUNT],
+        work: Work::Handler(&Handler {
+            read: account_named,
+            needs: |_| Needs::of_bucket(Action::PutAccountPublicAccessBlock, ""),
+            perform: |call, body, it| answer_bodiless(body, set_of_account(call, *it, None)),
+        }),
+        ..Operation::new(
+            "DeleteAccountPublicAccessBlock",
+            Delete.object(&[]).with_header(ACCOUNT),
+        )
+    },
 ];
 
-/// Four settings; what a document does not say is off.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct PublicAccessBlock {
-    /// Access control lists that grant something to everybody are not taken.
-    pub block_public_acls: bool,
-    /// Such lists do not count.
-    pub ignore_public_acls: bool,
-    /// Policies that let in everybody are not taken.
-    pub block_public_policy: bool,
-    /// A policy that lets in everybody lets in users only.
-    pub restrict_public_buckets: bool,
-}
-
+/// The one path of S3 Control that is offered.
+const ACCOUNT_PATH: &str = "/v20180820/configuration/publicAccessBlock";
 const ROOT: &str = "PublicAccessBlockConfiguration";
 
-impl PublicAccessBlock {
-    /// Its settings with their names, in the reference's order.
-    fn settings(&mut self) -> [(&'static str, &mut bool); 4] {
-        [
-            ("BlockPublicAcls", &mut self.block_public_acls),
-            ("IgnorePublicAcls", &mut self.ignore_public_acls),
-            ("BlockPublicPolicy", &mut self.block_public_policy),
-            ("RestrictPublicBuckets", &mut self.restrict_public_buckets),
-        ]
-    }
+/// Its settings with their names, in the reference's order.
+fn settings(block: &mut PublicAccessBlock) -> [(&'static str, &mut bool); 4] {
+    [
+        ("BlockPublicAcls", &mut block.block_public_acls),
+        ("IgnorePublicAcls", &mut block.ignore_public_acls),
+        ("BlockPublicPolicy", &mut block.block_public_policy),
+        ("RestrictPublicBuckets", &mut block.restrict_public_buckets),
+    ]
+}
 
-    /// Reads the document.
-    ///
-    /// # Errors
-    /// MalformedXML.
-    pub fn parse_document(document: &[u8]) -> Result<Self> {
-        let mut xml = XmlReader::open(document, ROOT)?;
-        let (mut read, mut seen) = (Self::default(), [false; 4]);
-        while let Some(name) = xml.next_child()? {
-            let settings = read.settings();
-            let at = settings.iter().position(|(known, _)| *known == name);
-            let at = at.filter(|at| !std::mem::replace(&mut seen[*at], true));
-            let at = at.ok_or_else(S3Error::malformed_xml)?;
-            let text = xml.text(XML_TEXT_BYTES_MAX)?;
-            *settings[at].1 = match text.trim() {
-                truth if truth.eq_ignore_ascii_case("true") => true,
-                truth if truth.eq_ignore_ascii_case("false") => false,
-                _ => return Err(S3Error::malformed_xml()),
-            };
-        }
-        xml.finish()?;
-        Ok(read)
+/// Reads the document; what it does not say is off.
+///
+/// # Errors
+/// MalformedXML.
+fn parse_document(document: &[u8]) -> Result<PublicAccessBlock> {
+    let mut xml = XmlReader::open(document, ROOT)?;
+    let (mut read, mut seen) = (PublicAccessBlock::default(), [false; 4]);
+    while let Some(name) = xml.next_child()? {
+        let settings = settings(&mut read);
+        let at = settings.iter().position(|(known, _)| *known == name);
+        let at = at.filter(|at| !std::mem::replace(&mut seen[*at], true));
+        let at = at.ok_or_else(S3Error::malformed_xml)?;
+        let text = xml.text(XML_TEXT_BYTES_MAX)?;
+        *settings[at].1 = match text.trim() {
+            truth if truth.eq_ignore_ascii_case("true") => true,
+            truth if truth.eq_ignore_ascii_case("false") => false,
+            _ => return Err(S3Error::malformed_xml()),
+        };
     }
+    xml.finish()?;
+    Ok(read)
+}
 
-    /// The document.
-    pub fn to_xml(mut self) -> String {
-        let mut xml = XmlWriter::new();
-        xml.root(ROOT);
-        for (name, setting) in self.settings() {
-            xml.boolean(name, *setting);
-        }
-        xml.close(ROOT);
-        xml.finish()
+/// The document.
+fn to_xml(mut block: PublicAccessBlock) -> String {
+    let mut xml = XmlWriter::new();
+    xml.root(ROOT);
+    for (name, setting) in settings(&mut block) {
+        xml.boolean(name, *setting);
     }
+    xml.close(ROOT);
+    xml.finish()
 }
 
 /// GetPublicAccessBlock.
 async fn get(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
-    let bucket = call.bucket(&request.bucket).await?;
+    let bucket = fresh(call, &request.bucket).await?;
     let block = bucket.row.access.block.ok_or_else(|| {
         S3Error::from(ErrorCode::NoSuchPublicAccessBlockConfiguration).with("BucketName", &request.bucket)
     })?;
-    let shown = PublicAccessBlock {
-        block_public_acls: block.block_public_acls,
-        ignore_public_acls: block.ignore_public_acls,
-        block_public_policy: block.block_public_policy,
-        restrict_public_buckets: block.restrict_public_buckets,
-    };
-    Ok(Reply::xml(shown.to_xml()))
+    Ok(Reply::xml(to_xml(block)))
 }
 
 /// PutPublicAccessBlock.
 async fn put(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result<Reply> {
-    let asked = PublicAccessBlock::parse_document(&body.document().await?)?;
-    let block = rows::PublicAccessBlock {
-        block_public_acls: asked.block_public_acls,
-        ignore_public_acls: asked.ignore_public_acls,
-        block_public_policy: asked.block_public_policy,
-        restrict_public_buckets: asked.restrict_public_buckets,
-    };
+    let block = parse_document(&body.document().await?)?;
     set(call, request, Some(block)).await?;
     Ok(Reply::empty(StatusCode::OK))
 }
@@ -148,16 +170,69 @@ async fn delete(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
     Ok(deleted())
 }
 
-async fn set(call: &Call<'_>, request: &BucketRequest, block: Option<rows::PublicAccessBlock>) -> Result<()> {
-    let change = |bucket: &Bucket| {
-        let access = bucket.row.access;
-        Ok(BucketAccess { block, ..access })
-    };
-    set_access(call, &request.bucket, change).await
+async fn set(call: &Call<'_>, request: &BucketRequest, block: Option<PublicAccessBlock>) -> Result<()> {
+    set_access(call, &request.bucket, |_, access, _| {
+        access.block = block;
+        Ok(())
+    })
+    .await
 }
 
-fn block(bucket: &Bucket) -> rows::PublicAccessBlock {
-    bucket.row.access.block.unwrap_or_default()
+fn account_named(head: &Head<'_>) -> Result<AccountId> {
+    if head.raw_path() != ACCOUNT_PATH {
+        return Err(S3Error::header_not_offered(ACCOUNT));
+    }
+    let number = head.amz(ACCOUNT)?.unwrap_or_default();
+    AccountId::parse(number)
+        .ok_or_else(|| S3Error::argument(ACCOUNT, number, "An account's number has 12 digits"))
+}
+
+fn require_own(call: &Call<'_>, account: AccountId) -> Result<()> {
+    if call.caller.account() != Some(account) {
+        return Err(denied(
+            "Access Denied: x-amz-account-id must be the caller's own account.",
+        ));
+    }
+    Ok(())
+}
+
+/// The settings of a whole account, if it has any.
+pub(super) async fn of_account(call: &Call<'_>, account: AccountId) -> Result<Option<PublicAccessBlock>> {
+    if !call.has_level(FEATURES_LEVEL).await? {
+        return Ok(None);
+    }
+    call.store.account_block(account).await.map_err(s3_error)
+}
+
+async fn get_of_account(call: &Call<'_>, account: AccountId) -> Result<Reply> {
+    require_own(call, account)?;
+    let block = of_account(call, account)
+        .await?
+        .ok_or(ErrorCode::NoSuchPublicAccessBlockConfiguration)?;
+    Ok(Reply::xml(to_xml(block)))
+}
+
+async fn put_of_account(call: &Call<'_>, body: Body<'_>, account: AccountId) -> Result<Reply> {
+    set_of_account(call, account, Some(parse_document(&body.document().await?)?)).await
+}
+
+async fn set_of_account(
+    call: &Call<'_>,
+    account: AccountId,
+    block: Option<PublicAccessBlock>,
+) -> Result<Reply> {
+    require_own(call, account)?;
+    if block.is_none() && !call.has_level(FEATURES_LEVEL).await? {
+        return Ok(deleted());
+    }
+    call.require_level(FEATURES_LEVEL, "The public access block of an account")
+        .await?;
+    let done = call.decided_without_bucket(call.needs(), |actor| async move {
+        Ok(call.store.set_account_block(actor, account, block).await?)
+    });
+    let done = done.map_err(|error| write_error(error, &WriteCondition::Always));
+    audited(call, "*", done.boxed()).await?;
+    Ok(block.map_or_else(deleted, |_| Reply::empty(StatusCode::OK)))
 }
 
 fn denied(why: &'static str) -> S3Error {
@@ -168,10 +243,10 @@ fn denied(why: &'static str) -> S3Error {
 ///
 /// # Errors
 /// AccessDenied.
-pub(super) fn check_acl(bucket: &Bucket, acl: Option<CannedAcl>) -> Result<()> {
-    if block(bucket).block_public_acls && acl.is_some_and(|acl| !acl.is_owners_alone()) {
+pub(super) fn check_acl(is_blocked: bool, grants: &[Grant]) -> Result<()> {
+    if is_blocked && grants.iter().any(|(grantee, _)| grantee.is_public()) {
         return Err(denied(
-            "Access Denied: public access control lists are prevented by the BlockPublicAcls setting of this bucket.",
+            "Access Denied: public access control lists are prevented by the BlockPublicAcls setting of this bucket or its account.",
         ));
     }
     Ok(())
@@ -181,10 +256,10 @@ pub(super) fn check_acl(bucket: &Bucket, acl: Option<CannedAcl>) -> Result<()> {
 ///
 /// # Errors
 /// AccessDenied.
-pub(crate) fn check_policy(bucket: &Bucket, policy: &Policy) -> Result<()> {
-    if block(bucket).block_public_policy && policy.is_public() {
+pub(super) fn check_policy(bucket: &Bucket, policy: &Policy) -> Result<()> {
+    if bucket.blocks(|it| it.block_public_policy) && policy.is_public() {
         return Err(denied(
-            "Access Denied: public policies are prevented by the BlockPublicPolicy setting of this bucket.",
+            "Access Denied: public policies are prevented by the BlockPublicPolicy setting of this bucket or its account.",
         ));
     }
     Ok(())
@@ -197,7 +272,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn parse(children: &str) -> Result<PublicAccessBlock> {
-        PublicAccessBlock::parse_document(format!("<{ROOT}>{children}</{ROOT}>").as_bytes())
+        parse_document(format!("<{ROOT}>{children}</{ROOT}>").as_bytes())
     }
 
     #[test]
@@ -209,10 +284,7 @@ mod tests {
                 block_public_policy: bits & 4 != 0,
                 restrict_public_buckets: bits & 8 != 0,
             };
-            assert_eq!(
-                PublicAccessBlock::parse_document(block.to_xml().as_bytes()),
-                Ok(block)
-            );
+            assert_eq!(parse_document(to_xml(block).as_bytes()), Ok(block));
         }
         assert_eq!(parse(""), Ok(PublicAccessBlock::default()));
         let ignored = PublicAccessBlock {
@@ -240,7 +312,7 @@ mod tests {
     proptest! {
         #[test]
         fn strange_documents_never_panic(text in "(<(/?(PublicAccessBlockConfiguration|BlockPublicAcls|true))>|.){0,30}") {
-            let _ = PublicAccessBlock::parse_document(text.as_bytes());
+            let _ = parse_document(text.as_bytes());
         }
     }
 }

@@ -4,13 +4,14 @@ use super::multipart::open_upload;
 use super::operation::Here::Yes;
 use super::operation::{Handler, Operation, Work, answer_bodiless};
 use crate::api::limits::LISTED_BYTES;
+use crate::api::s3::answer::Owner;
 use crate::api::s3::answer::{ListPartsAnswer, ListUploadsAnswer, PartEntry, UploadEntry};
+use crate::api::s3::call::Call;
 use crate::api::s3::call::authorize::Needs;
 use crate::api::s3::call::convert::{
     algorithm, etag, kind, object_checksum, parse_upload_id, time, upload_id,
 };
 use crate::api::s3::call::errors::{s3_error, write_error};
-use crate::api::s3::call::{Call, owner};
 use crate::api::s3::conditions::WriteCondition;
 use crate::api::s3::error::{Result, S3Error};
 use crate::api::s3::limits;
@@ -152,19 +153,24 @@ async fn list(call: &Call<'_>, request: &ListMultipartUploads) -> Result<Reply> 
         .await
         .map_err(|error| write_error(error, &WriteCondition::Always))?;
     let random = page.uploads.last().map_or(0, |row| row.random);
+    let mut uploads = Vec::new();
+    for row in page.uploads {
+        let owner = call.named_owner(row.creator).await?;
+        uploads.push(entry(row, owner));
+    }
     let answer = ListUploadsAnswer {
         next: page.next.map(|(key, upload)| {
             // The page ends with this very upload, so its random half is known.
             let name = upload.map(|upload| upload_id(UploadRef { upload, random }));
             (key, name)
         }),
-        uploads: page.uploads.into_iter().map(entry).collect(),
+        uploads,
         common_prefixes: page.common_prefixes,
     };
     Ok(held(memory, answer.into_reply(request)))
 }
 
-fn entry(row: UploadRow3) -> UploadEntry {
+fn entry(row: UploadRow3, owner: Owner) -> UploadEntry {
     UploadEntry {
         upload_id: upload_id(UploadRef {
             upload: row.upload,
@@ -172,7 +178,7 @@ fn entry(row: UploadRow3) -> UploadEntry {
         }),
         key: row.key,
         initiated: time(row.initiated),
-        owner: owner(row.creator),
+        owner,
         storage_class: row.class,
         checksum: row.checksum.map(|(named, of)| (algorithm(named), kind(of))),
     }
@@ -190,7 +196,7 @@ async fn parts(call: &Call<'_>, request: &ListParts) -> Result<Reply> {
     let answer = ListPartsAnswer {
         parts: parts.into_iter().map(|part| part_entry(part, is_shown)).collect(),
         more: more && limit > 0,
-        owner: owner(row.creator),
+        owner: call.named_owner(row.creator).await?,
         storage_class: row.class,
         checksum: row.checksum.map(|(named, of)| (algorithm(named), kind(of))),
     };

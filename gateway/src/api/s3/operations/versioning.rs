@@ -11,7 +11,8 @@ use crate::api::s3::answer::{
 use crate::api::s3::call::authorize::Needs;
 use crate::api::s3::call::convert::{algorithm, etag, kind, time};
 use crate::api::s3::call::errors::write_error;
-use crate::api::s3::call::{Body, Call, audited, owner};
+use crate::api::s3::call::owners::OtherWriters;
+use crate::api::s3::call::{Body, Call, audited};
 use crate::api::s3::conditions::WriteCondition;
 use crate::api::s3::error::{ErrorCode, Result, S3Error};
 use crate::api::s3::limits::VERSIONING_BODY_MAX;
@@ -218,10 +219,20 @@ async fn list(call: &Call<'_>, request: &ListObjectVersions) -> Result<Reply> {
     let (bucket, page) = page
         .await
         .map_err(|error| write_error(error, &WriteCondition::Always))?;
+    let mut other_writers = OtherWriters::default();
+    for (place, (key, _, listed)) in page.versions.iter().enumerate() {
+        if let ListedVersion::Object(row) = listed {
+            other_writers.note(&bucket, place, key, row);
+        }
+    }
+    let mut entries: Vec<VersionListEntry> = page.versions.into_iter().map(entry).collect();
+    for (place, owner) in other_writers.owners(call, &bucket).await? {
+        entries[place].owner = Some(owner);
+    }
     let answer = ListVersionsAnswer {
-        entries: page.versions.into_iter().map(entry).collect(),
+        entries,
         common_prefixes: page.common_prefixes,
-        owner: owner(bucket.creator),
+        owner: call.named_owner(bucket.creator).await?,
         next: page.next.map(|(key, version)| (key, shown(version))),
     };
     Ok(held(memory, answer.into_reply(request)))
@@ -245,6 +256,7 @@ fn entry((key, is_latest, listed): (String, bool, ListedVersion)) -> VersionList
         version_id: name.to_string(),
         is_latest,
         last_modified: time(modified),
+        owner: None,
         object,
     }
 }

@@ -1,13 +1,16 @@
 //! What conditions of policies may ask of a request.
 
-use super::Need;
+use super::judge::Case;
+use crate::api::s3::acl::{ACL_HEADER, OWNERSHIP_HEADER};
 use crate::api::s3::sigv4::{Scheme, Version};
-use crate::api::s3::{Head, reads_header, reads_parameter};
-use crate::policy::{Action, ConditionKey, Fact, Facts, Principal};
+use crate::api::s3::{Head, reads_header, reads_parameter, route};
+use crate::policy::{Action, ConditionKey, Fact, Facts};
 use crate::proxies::Peer;
 use crate::time::UnixMs;
-use std::borrow::Cow;
-use ullage_model::namespace::rows::Metadata;
+use ullage_model::namespace::lock::Mode;
+
+const ENCRYPTION: &str = "x-amz-server-side-encryption";
+const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// A request, as far as policies see it. Only what the connection, a trusted proxy or the signature vouches for, or what
 /// acts.
@@ -27,17 +30,7 @@ pub(crate) struct RequestFacts<'a> {
     pub(crate) signature: Option<Version>,
 }
 
-/// The facts of one need.
-#[derive(Debug)]
-pub(crate) struct NeedFacts<'a> {
-    pub(crate) request: &'a RequestFacts<'a>,
-    pub(crate) principal: &'a Principal<'a>,
-    pub(crate) need: &'a Need,
-    /// The object, once it is known.
-    pub(crate) object: Option<&'a Metadata>,
-}
-
-impl NeedFacts<'_> {
+impl Case<'_> {
     /// A header that acts, or the query parameter that a presigner made of it. One that stands twice is refused by
     /// whoever reads it.
     fn amz(&self, name: &'static str) -> Fact<'_> {
@@ -46,11 +39,32 @@ impl NeedFacts<'_> {
 
     /// A header of what is done. Where it is ignored, it opens nothing either.
     fn acting(&self, name: &'static str) -> Fact<'_> {
-        if reads_header(self.request.acting, name) {
-            self.amz(name)
-        } else {
-            Fact::Absent
+        self.acting_with(name, name)
+    }
+
+    /// The same of a header that is read wherever `companion` is.
+    fn acting_with(&self, companion: &str, name: &'static str) -> Fact<'_> {
+        let head = self.request.acting;
+        match self.amz(name) {
+            Fact::One(value)
+                if !value.is_empty() && (reads_header(head, companion) || reads_header(head, name)) =>
+            {
+                Fact::One(value)
+            }
+            _ => Fact::Absent,
         }
+    }
+
+    /// A condition of a write.
+    fn condition(&self, name: &'static str) -> Fact<'_> {
+        let head = self.request.acting;
+        let counts = route(head).is_ok_and(|operation| operation.conditional);
+        Fact::of(
+            head.list_header(name)
+                .ok()
+                .flatten()
+                .filter(|value| counts && !value.is_empty()),
+        )
     }
 
     /// A tag of the object that the need is about, if it is about one that is there.
@@ -58,10 +72,7 @@ impl NeedFacts<'_> {
         match self.object {
             _ if !self.need.of_existing || !self.need.action.knows_object_tags() => Fact::Absent,
             None => Fact::Unknown,
-            Some(object) => {
-                let found = object.tags.iter().find(|(key, _)| key == name);
-                Fact::of(found.map(|(_, value)| value.as_str()))
-            }
+            Some(object) => tag(&object.tags, name),
         }
     }
 
@@ -79,38 +90,71 @@ impl NeedFacts<'_> {
         let counts = lists && self.need.key.is_none() && reads_parameter(head, name);
         Fact::of(head.parameter(name).ok().flatten().filter(|_| counts))
     }
-}
 
-fn owned<'a>(text: impl Into<String>) -> Fact<'a> {
-    Fact::One(Cow::Owned(text.into()))
-}
-
-impl Facts for NeedFacts<'_> {
-    fn fact(&self, key: &ConditionKey) -> Fact<'_> {
+    /// What a new object or bucket is asked to have; `None` for other keys. An upload says it once, when it begins.
+    fn option(&self, key: &ConditionKey) -> Option<Fact<'_>> {
         let details = &self.need.details;
+        let retention = details.retention;
+        Some(match key {
+            ConditionKey::Acl => self.acting(ACL_HEADER),
+            ConditionKey::GrantRead => self.acting_with(ACL_HEADER, "x-amz-grant-read"),
+            ConditionKey::GrantWrite => self.acting_with(ACL_HEADER, "x-amz-grant-write"),
+            ConditionKey::GrantReadAcp => self.acting_with(ACL_HEADER, "x-amz-grant-read-acp"),
+            ConditionKey::GrantWriteAcp => self.acting_with(ACL_HEADER, "x-amz-grant-write-acp"),
+            ConditionKey::GrantFullControl => self.acting_with(ACL_HEADER, "x-amz-grant-full-control"),
+            ConditionKey::StorageClass => self.acting("x-amz-storage-class"),
+            ConditionKey::ServerSideEncryption => self.acting(ENCRYPTION),
+            ConditionKey::KmsKeyId => {
+                self.acting_with(ENCRYPTION, "x-amz-server-side-encryption-aws-kms-key-id")
+            }
+            ConditionKey::CustomerAlgorithm => {
+                self.acting_with(ENCRYPTION, "x-amz-server-side-encryption-customer-algorithm")
+            }
+            ConditionKey::WebsiteRedirect => self.acting("x-amz-website-redirect-location"),
+            ConditionKey::RequestObjectTag(name) if self.need.key.is_some() => tag(&details.tags, name),
+            ConditionKey::RequestObjectTagKeys if self.need.key.is_some() => tag_keys(&details.tags),
+            ConditionKey::LockMode => Fact::of(retention.map(|it| match it.mode {
+                Mode::Governance => "GOVERNANCE",
+                Mode::Compliance => "COMPLIANCE",
+            })),
+            ConditionKey::LockRetainUntil => Fact::of(retention.map(|it| UnixMs(it.until.0).iso8601())),
+            ConditionKey::LockRemainingDays => {
+                let left_ms = retention.map(|it| it.until.0.saturating_sub(self.request.now.0));
+                Fact::of(left_ms.map(|ms| ms.div_ceil(DAY_MS).to_string()))
+            }
+            ConditionKey::LockLegalHold => {
+                Fact::of(details.legal_hold.map(|is_on| if is_on { "ON" } else { "OFF" }))
+            }
+            _ => return None,
+        })
+    }
+
+    /// Who asks, and how it has signed.
+    fn of_caller(&self, key: &ConditionKey) -> Fact<'_> {
+        let (user, delivery) = (self.caller.as_user(), self.caller.as_delivery());
         match key {
-            ConditionKey::SourceIp => owned(self.request.peer.address.to_string()),
-            ConditionKey::SecureTransport => owned(self.request.peer.is_secure.to_string()),
-            ConditionKey::CurrentTime => owned(self.request.now.iso8601()),
-            ConditionKey::EpochTime => owned(self.request.now.seconds().to_string()),
-            ConditionKey::Referer => self.header("referer"),
-            ConditionKey::UserAgent => self.header("user-agent"),
-            ConditionKey::Prefix => self.listing("prefix"),
-            ConditionKey::Delimiter => self.listing("delimiter"),
-            ConditionKey::MaxKeys => self.listing("max-keys"),
-            ConditionKey::VersionId => Fact::of(details.version.as_deref()),
-            ConditionKey::Acl => match self.acting("x-amz-acl") {
-                Fact::One(name) if name.is_empty() => Fact::Absent,
-                fact => fact,
-            },
-            ConditionKey::CopySource => Fact::of(details.copy_source.as_deref()),
-            ConditionKey::MetadataDirective => self.acting("x-amz-metadata-directive"),
+            ConditionKey::PrincipalTag(name) => {
+                let mut tags = user.into_iter().flat_map(|user| user.tags());
+                Fact::of(
+                    tags.find(|(key, _)| key.eq_ignore_ascii_case(name))
+                        .map(|(_, value)| value.as_str()),
+                )
+            }
+            ConditionKey::TokenIssueTime => {
+                Fact::of(user.and_then(|user| user.token_issued()).map(UnixMs::iso8601))
+            }
+            ConditionKey::Other(name) => Fact::of(user.and_then(|user| user.session_fact(name))),
+            ConditionKey::SourceArn => Fact::of(delivery.map(|it| it.source_arn.as_str())),
+            ConditionKey::SourceAccount => Fact::of(delivery.map(|it| it.source_account.to_string())),
+            ConditionKey::SourceIp if delivery.is_none() => Fact::text(self.request.peer.address.to_string()),
+            ConditionKey::SecureTransport => {
+                Fact::text((self.request.peer.is_secure || delivery.is_some()).to_string())
+            }
+            ConditionKey::TlsVersion => Fact::of(self.request.peer.is_secure.then_some("1.2")),
             ConditionKey::ContentSha256 => match (self.amz("x-amz-content-sha256"), self.request.scheme) {
                 // What is signed beforehand does not know its payload, whether it says so or not.
-                (Fact::Absent, Some(Scheme::Presigned | Scheme::Form)) => {
-                    Fact::One(Cow::Borrowed("UNSIGNED-PAYLOAD"))
-                }
-                (details, _) => details,
+                (Fact::Absent, Some(Scheme::Presigned | Scheme::Form)) => Fact::text("UNSIGNED-PAYLOAD"),
+                (said, _) => said,
             },
             ConditionKey::SignatureVersion => Fact::of(self.request.signature.map(|version| match version {
                 Version::Two => "AWS",
@@ -121,20 +165,84 @@ impl Facts for NeedFacts<'_> {
                 Scheme::Presigned => "REST-QUERY-STRING",
                 Scheme::Form => "POST",
             })),
-            ConditionKey::StorageClass => self.acting("x-amz-storage-class"),
-            ConditionKey::ServerSideEncryption => self.acting("x-amz-server-side-encryption"),
+            ConditionKey::SignatureAge => Fact::of(self.signature_age_ms().map(|ms| ms.to_string())),
+            _ => self.caller.principal().fact(key),
+        }
+    }
+
+    fn signature_age_ms(&self) -> Option<u64> {
+        let date = match (self.request.signature?, self.request.scheme?) {
+            (Version::Four, Scheme::Presigned) => self.request.head.parameter("X-Amz-Date"),
+            (Version::Four, Scheme::Header) => self.request.head.header("x-amz-date"),
+            _ => return None,
+        };
+        Some(
+            self.request
+                .now
+                .0
+                .saturating_sub(UnixMs::parse_amz_date(date.ok()??)?.0),
+        )
+    }
+}
+
+fn tag<'a>(tags: &'a [(String, String)], name: &str) -> Fact<'a> {
+    Fact::of(
+        tags.iter()
+            .find(|(key, _)| key == name)
+            .map(|(_, value)| value.as_str()),
+    )
+}
+
+fn tag_keys(tags: &[(String, String)]) -> Fact<'_> {
+    Fact::set(tags.iter().map(|(key, _)| key.as_str()))
+}
+
+impl Facts for Case<'_> {
+    fn fact(&self, key: &ConditionKey) -> Fact<'_> {
+        if let Some(option) = self.option(key) {
+            return if self.continues_upload {
+                Fact::Unknown
+            } else {
+                option
+            };
+        }
+        let details = &self.need.details;
+        match key {
+            ConditionKey::CurrentTime => Fact::text(self.request.now.iso8601()),
+            ConditionKey::EpochTime => Fact::text(self.request.now.seconds().to_string()),
+            ConditionKey::RequestedRegion => Fact::text(self.region),
+            ConditionKey::ResourceAccount | ConditionKey::S3ResourceAccount => {
+                let account = self
+                    .bucket
+                    .map(|bucket| bucket.account())
+                    .or(self.caller.account());
+                Fact::of(account.map(|account| account.to_string()))
+            }
+            ConditionKey::Referer => self.header("referer"),
+            ConditionKey::UserAgent => self.header("user-agent"),
+            ConditionKey::Prefix => details
+                .prefix
+                .as_deref()
+                .map_or_else(|| self.listing("prefix"), Fact::text),
+            ConditionKey::Delimiter => self.listing("delimiter"),
+            ConditionKey::MaxKeys => self.listing("max-keys"),
+            ConditionKey::VersionId => Fact::of(details.version.as_deref()),
+            ConditionKey::CopySource => Fact::of(details.copy_source.as_deref()),
+            ConditionKey::MetadataDirective => self.acting("x-amz-metadata-directive"),
             ConditionKey::LocationConstraint => Fact::of(details.location.as_deref()),
-            ConditionKey::RequestObjectTag(name) => {
-                let found = details.tags.iter().find(|(key, _)| key == name);
-                Fact::of(found.map(|(_, value)| value.as_str()))
-            }
+            ConditionKey::ObjectOwnership => self.acting(OWNERSHIP_HEADER),
+            ConditionKey::RequestTag(name) if self.need.key.is_none() => tag(&details.tags, name),
+            ConditionKey::TagKeys if self.need.key.is_none() => tag_keys(&details.tags),
             ConditionKey::ExistingObjectTag(name) => self.existing_tag(name),
-            ConditionKey::RequestObjectTagKeys if details.tags.is_empty() => Fact::Absent,
-            ConditionKey::RequestObjectTagKeys => {
-                let names = details.tags.iter().map(|(key, _)| Cow::Borrowed(key.as_str()));
-                Fact::Many(names.collect())
+            ConditionKey::IfMatch => self.condition("if-match"),
+            ConditionKey::IfNoneMatch => self.condition("if-none-match"),
+            ConditionKey::ObjectCreation if self.need.action == Action::PutObject => {
+                let prepares = ["uploads", "partNumber"]
+                    .into_iter()
+                    .any(|name| reads_parameter(self.request.acting, name));
+                Fact::text((!prepares).to_string())
             }
-            _ => self.principal.fact(key),
+            _ => self.of_caller(key),
         }
     }
 }

@@ -1,8 +1,8 @@
 //! The one place where it is decided who may do what.
 //!
-//! An operation is one or more actions on buckets and objects ([`needs`]). Each is judged by the caller's policy, the
-//! bucket's policy and the bucket's access control list, in the order of [`crate::policy`]; what an object's own list
-//! grants, and what policies make of its tags, is known when the object is ([`ObjectPermission`]). The root user may do everything.
+//! An operation is one or more actions on buckets and objects ([`needs`]). Each is judged by the caller's policies, the
+//! bucket's policy and the bucket's access control list, in the order of [`crate::policy`]; whose an object is, what its own list
+//! grants, and what policies make of its tags, is known when the object is ([`ObjectPermission`]). The cluster's root may do everything.
 //!
 //! Handlers get a bucket's row by no other way than [`Call::bucket`] and its kin, which judge under the very row they
 //! answer: a command that names the row's version is refused if anything of it changed since.
@@ -10,6 +10,7 @@
 mod acl;
 mod caller;
 mod facts;
+mod judge;
 mod needs;
 mod object_permission;
 
@@ -19,84 +20,31 @@ pub(crate) use needs::Needs;
 pub(crate) use needs::{DELETE, Need, READ, RequestDetails, Stored};
 pub(crate) use object_permission::ObjectPermission;
 
-use crate::api::s3::S3Error;
+use crate::api::s3::call::convert::parse_upload_id;
 use crate::api::s3::call::errors::s3_error;
-use crate::api::s3::call::{Call, check_owner, no_such_bucket};
+use crate::api::s3::call::owners::check_owner;
+use crate::api::s3::call::{Call, no_such_bucket};
 use crate::api::s3::error::{ErrorCode, Result};
+use crate::api::s3::{S3Error, reads_parameter};
 use crate::data::put::PutError;
 use crate::data::settings::Bucket;
 use crate::error::Error;
 use crate::limits::STALE_SETTINGS_RETRIES;
-use crate::policy::{Act, Action, Ask, Decision, Policies, Reach, evaluate};
-use facts::NeedFacts;
+use crate::policy::{Action, Principal};
+use judge::{Case, Verdict};
 use std::future::Future;
 use std::sync::Arc;
 use ullage_model::command::Actor;
 use ullage_model::namespace::identity::AccountId;
-use ullage_model::namespace::rows::Metadata;
 use ullage_model::rejection::Rejection;
 
-/// What became of one need.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
-    Allowed,
-    /// It depends on the object: its own list could grant it, or a policy asks for its tags.
-    ByObject,
-    Denied,
-}
-
-/// Judges one need under a bucket's settings; `None` for what concerns no bucket that is there. With the `object` it
-/// does not depend on it any more.
-fn judge(
-    request: &RequestFacts<'_>,
-    caller: &Caller,
-    bucket: Option<&Bucket>,
-    need: &Need,
-    object: Option<&Metadata>,
-) -> Verdict {
-    if caller.is_root() {
-        return Verdict::Allowed;
-    }
-    let principal = caller.principal();
-    let facts = NeedFacts {
-        request,
-        principal: &principal,
-        need,
-        object,
-    };
-    let ask = Ask {
-        principal: &principal,
-        action: Act::S3(need.action),
-        resource: &need.resource(),
-        facts: &facts,
-    };
-    let access = bucket.map(|bucket| bucket.row.access);
-    let policies = Policies {
-        identity: caller.identity(),
-        account: bucket
-            .map(|it| it.account())
-            .or(caller.account())
-            .unwrap_or(AccountId::FIRST),
-        resource: bucket.and_then(Bucket::policy),
-        restricted: bucket.is_some_and(Bucket::keeps_out_public) && caller.is_anonymous(),
-        acl: if access.is_some_and(|access| acl::bucket_grants(access, caller, need.action)) {
-            Reach::Caller
-        } else {
-            Reach::None
-        },
-    };
-    let list_decides = |access| match object {
-        None if acl::object_may_grant(access, need.action) => Verdict::ByObject,
-        Some(object) if acl::object_grants(access, object.acl, caller, need.action) => Verdict::Allowed,
-        _ => Verdict::Denied,
-    };
-    match evaluate(&ask, policies) {
-        Decision::Allowed => Verdict::Allowed,
-        Decision::Denied => Verdict::Denied,
-        Decision::NotAllowed => access.map_or(Verdict::Denied, list_decides),
-        Decision::Open if object.is_none() => Verdict::ByObject,
-        Decision::Open => Verdict::Denied,
-    }
+/// What was found out about a call before its body was read.
+#[derive(Debug)]
+pub(crate) struct Admission {
+    /// The bucket under whose settings it was admitted.
+    bucket: Arc<Bucket>,
+    /// See [`Case::continues_upload`].
+    continues_upload: bool,
 }
 
 fn denied() -> S3Error {
@@ -116,6 +64,20 @@ impl Call<'_> {
     fn writes(&self) -> Vec<&Need> {
         let needs = self.needs().iter();
         needs.filter(|need| !acl::is_read(need.action)).collect()
+    }
+
+    /// One need, before its object is known.
+    fn case<'c>(&'c self, caller: &'c Caller, bucket: Option<&'c Bucket>, need: &'c Need) -> Case<'c> {
+        let continues_upload = self.admitted.get().is_some_and(|it| it.continues_upload);
+        Case {
+            request: &self.request,
+            region: self.region,
+            caller,
+            need,
+            bucket,
+            object: None,
+            continues_upload: continues_upload && need.action == Action::PutObject,
+        }
     }
 
     /// Judges all of `needs` that concern this bucket.
@@ -145,8 +107,9 @@ impl Call<'_> {
     /// Whether this caller was allowed everything when it was admitted, and nothing changed since: a judgement depends on
     /// nothing but the request, the caller's settings and the bucket's.
     fn was_admitted(&self, caller: &Caller, bucket: &Arc<Bucket>) -> bool {
-        let admitted = self.admitted.get();
-        caller.actor == self.caller.actor && admitted.is_some_and(|admitted| Arc::ptr_eq(admitted, bucket))
+        let admitted = self.admitted.get().filter(|it| !it.continues_upload);
+        caller.actor == self.caller.actor
+            && admitted.is_some_and(|admitted| Arc::ptr_eq(&admitted.bucket, bucket))
     }
 
     fn judge_all<'n>(
@@ -156,13 +119,8 @@ impl Call<'_> {
         needs: impl IntoIterator<Item = &'n Need>,
     ) -> Verdict {
         let of_bucket = needs.into_iter().filter(|need| need.bucket == bucket.row.name);
-        let verdicts = of_bucket.map(|need| judge(&self.request, caller, Some(bucket), need, None));
-        let worst = verdicts.reduce(|one, other| match (one, other) {
-            (Verdict::Denied, _) | (_, Verdict::Denied) => Verdict::Denied,
-            (Verdict::ByObject, _) | (_, Verdict::ByObject) => Verdict::ByObject,
-            (Verdict::Allowed, Verdict::Allowed) => Verdict::Allowed,
-        });
-        worst.unwrap_or(Verdict::Denied)
+        let verdicts = of_bucket.map(|need| self.case(caller, Some(bucket), need).judge());
+        verdicts.max().unwrap_or(Verdict::Denied)
     }
 
     /// The bucket of this name, whoever asks.
@@ -212,15 +170,41 @@ impl Call<'_> {
         let bucket = self
             .look_up(&first.bucket, self.expected_owner.as_deref())
             .await?;
-        match self.judge_all(&self.caller, &bucket, self.needs()) {
-            Verdict::Allowed => {
-                // A call is admitted once.
-                let _ = self.admitted.set(bucket);
-                Ok(())
-            }
-            Verdict::ByObject => Ok(()),
-            Verdict::Denied => Err(denied()),
+        let continues_upload = match self.judge_all(&self.caller, &bucket, self.needs()) {
+            Verdict::Allowed => false,
+            Verdict::ByObject => return Ok(()),
+            Verdict::Denied if Box::pin(self.continues_own_upload(&bucket, first)).await? => true,
+            Verdict::Denied => return Err(denied()),
+        };
+        // A call is admitted once.
+        let _ = self.admitted.set(Admission {
+            bucket,
+            continues_upload,
+        });
+        Ok(())
+    }
+
+    /// Whether `need` is to add to an upload that the caller began, or to complete it, and lacks only what a client says once, at
+    /// the beginning: an encryption, a list, tags. Else a policy that demands one of them would allow no large object.
+    async fn continues_own_upload(&self, bucket: &Bucket, need: &Need) -> Result<bool> {
+        let upload = self.request.head.parameter("uploadId")?.map(parse_upload_id);
+        let (Some(Ok(upload)), Some(key), Action::PutObject) = (upload, &need.key, need.action) else {
+            return Ok(false);
+        };
+        let case = Case {
+            continues_upload: true,
+            ..self.case(&self.caller, Some(bucket), need)
+        };
+        if !reads_parameter(self.request.acting, "uploadId") || case.judge() != Verdict::Allowed {
+            return Ok(false);
         }
+        let row = self
+            .store
+            .upload(bucket.bucket, key.clone(), upload, self.known_level());
+        Ok(row
+            .await
+            .map_err(s3_error)?
+            .is_some_and(|row| row.creator == self.caller.actor.user))
     }
 
     /// Judges what concerns no bucket.
@@ -229,7 +213,7 @@ impl Call<'_> {
     /// AccessDenied; to anonymous callers always.
     fn admit_to_service(&self) -> Result<()> {
         self.require_identity()?;
-        let allowed = |need| judge(&self.request, &self.caller, None, need, None) == Verdict::Allowed;
+        let allowed = |need| self.case(&self.caller, None, need).judge() == Verdict::Allowed;
         match self.needs().iter().all(allowed) {
             true => Ok(()),
             false => Err(denied()),
@@ -270,14 +254,26 @@ impl Call<'_> {
         }
     }
 
-    /// Whether the caller may see all buckets, or only those that it may list.
+    /// Whether the caller may see all buckets of its account, or only those that it may list.
     ///
     /// # Errors
-    /// AccessDenied for anonymous callers.
+    /// AccessDenied for who may not see all, unless it is a user of the first account.
     pub(crate) fn may_see_all_buckets(&self) -> Result<bool> {
         let need = Need::bucket(Action::ListAllMyBuckets, "");
-        self.require_identity()?;
-        Ok(judge(&self.request, &self.caller, None, &need, None) == Verdict::Allowed)
+        match (
+            self.case(&self.caller, None, &need).judge(),
+            self.caller.principal(),
+        ) {
+            (Verdict::Allowed, _) => Ok(true),
+            (
+                _,
+                Principal::User {
+                    account: AccountId::FIRST,
+                    ..
+                },
+            ) => Ok(false),
+            _ => Err(denied()),
+        }
     }
 
     /// `error`, or AccessDenied in place of "there is no such object" for a caller who may not list the buckets that
@@ -298,7 +294,16 @@ impl Call<'_> {
             return error;
         }
         for need in needs {
-            match self.may_list(&need.bucket).await {
+            let mut list = Need::bucket(Action::ListBucket, &need.bucket);
+            if self
+                .caller
+                .account()
+                .is_some_and(|account| account != AccountId::FIRST)
+            {
+                // Who may list with the key as a prefix learns nothing new. The first account's answers stay as they were.
+                list.details.prefix.clone_from(&need.key);
+            }
+            match self.may(&list).await {
                 Ok(true) => {}
                 Ok(false) => return denied(),
                 Err(other) => return other,
@@ -329,9 +334,7 @@ impl Call<'_> {
         F: Future<Output = std::result::Result<T, PutError<S3Error>>>,
     {
         let allowed = |caller: &Caller| {
-            let verdicts = needs
-                .iter()
-                .map(|need| judge(&self.request, caller, None, need, None));
+            let verdicts = needs.iter().map(|need| self.case(caller, None, need).judge());
             let is_allowed = verdicts.fold(!needs.is_empty(), |all, it| all && it == Verdict::Allowed);
             is_allowed
                 .then_some(caller.actor)

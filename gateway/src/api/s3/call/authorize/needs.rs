@@ -29,6 +29,8 @@ pub(crate) struct RequestDetails {
     pub(crate) copy_source: Option<String>,
     /// The region that a new bucket is asked for in.
     pub(crate) location: Option<String>,
+    /// The prefix of a listing that the request does not ask for itself.
+    pub(crate) prefix: Option<String>,
     /// Tags that the request sets.
     pub(crate) tags: Vec<(String, String)>,
     /// The retention that it sets.

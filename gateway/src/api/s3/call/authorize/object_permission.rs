@@ -1,7 +1,7 @@
-//! Leave to do something with an object that is there, as far as it can be given before the object is known: its own
-//! access control list may grant it, and policies may ask for its tags.
+//! Leave to do something with an object that is there, as far as it can be given before the object is known: it may be
+//! another account's, its own access control list may grant it, and policies may ask for its tags.
 
-use super::{Caller, Need, RequestFacts, Verdict, acl, denied, judge};
+use super::{Caller, Case, Need, RequestFacts, Verdict, acl, denied};
 use crate::api::s3::S3Error;
 use crate::api::s3::call::Call;
 use crate::api::s3::error::Result;
@@ -22,10 +22,13 @@ use ullage_model::rejection::Rejection;
 #[must_use = "what was found must be checked before it is answered or changed"]
 pub(crate) struct ObjectPermission<'a> {
     request: RequestFacts<'a>,
+    region: &'a str,
     caller: Caller,
     bucket: Arc<Bucket>,
     /// What depends on the object.
     needs: Vec<Need>,
+    /// What is allowed if the object is of the bucket's account.
+    allowed: Vec<Need>,
 }
 
 impl ObjectPermission<'_> {
@@ -34,10 +37,22 @@ impl ObjectPermission<'_> {
     /// # Errors
     /// AccessDenied.
     pub(crate) fn check(&self, metadata: &Metadata) -> Result<()> {
-        let mut needs = self.needs.iter();
+        let is_foreign = self.bucket.other_owner(metadata).is_some();
+        let mut needs = self
+            .needs
+            .iter()
+            .chain(self.allowed.iter().filter(|_| is_foreign));
         let allows = |need| {
-            let object = Some(metadata);
-            judge(&self.request, &self.caller, Some(&self.bucket), need, object) == Verdict::Allowed
+            let case = Case {
+                request: &self.request,
+                region: self.region,
+                caller: &self.caller,
+                need,
+                bucket: Some(&self.bucket),
+                object: Some(metadata),
+                continues_upload: false,
+            };
+            case.judge() == Verdict::Allowed
         };
         if needs.all(allows) { Ok(()) } else { Err(denied()) }
     }
@@ -82,27 +97,38 @@ impl<'a> Call<'a> {
         bucket: &Arc<Bucket>,
         needs: impl IntoIterator<Item = &'n Need>,
     ) -> Result<ObjectPermission<'a>> {
-        let (mut asked, mut open) = (false, Vec::new());
+        let (mut allowed, mut open) = (Vec::new(), Vec::new());
         for need in needs.into_iter().filter(|need| need.bucket == bucket.row.name) {
-            asked = true;
-            match judge(&self.request, caller, Some(bucket), need, None) {
-                Verdict::Allowed => {}
+            match self.case(caller, Some(bucket), need).judge() {
+                Verdict::Allowed => allowed.push(need.clone()),
                 Verdict::ByObject => open.push(need.clone()),
                 Verdict::Denied => return Err(denied()),
             }
         }
         // If nothing was asked of the bucket, then nobody thought about it.
-        asked.then_some(()).ok_or_else(denied)?;
-        Ok(self.permission_of(caller, bucket, open))
+        if allowed.is_empty() && open.is_empty() {
+            return Err(denied());
+        }
+        Ok(ObjectPermission {
+            needs: open,
+            ..self.permission_of(caller, bucket, allowed)
+        })
     }
 
-    /// Leave that depends on the object in these needs, and in nothing else any more.
-    fn permission_of(&self, caller: &Caller, bucket: &Arc<Bucket>, needs: Vec<Need>) -> ObjectPermission<'a> {
+    /// Leave that depends on nothing but whose the object is.
+    fn permission_of(
+        &self,
+        caller: &Caller,
+        bucket: &Arc<Bucket>,
+        allowed: Vec<Need>,
+    ) -> ObjectPermission<'a> {
         ObjectPermission {
             request: self.request,
+            region: self.region,
             caller: caller.clone(),
             bucket: Arc::clone(bucket),
-            needs,
+            needs: Vec::new(),
+            allowed,
         }
     }
 
@@ -131,7 +157,7 @@ impl<'a> Call<'a> {
     {
         let judged = |caller: &Caller, bucket: &Arc<Bucket>| {
             if self.was_admitted(caller, bucket) {
-                return Ok(self.permission_of(caller, bucket, Vec::new()));
+                return Ok(self.permission_of(caller, bucket, self.needs().to_vec()));
             }
             self.permission(caller, bucket, self.needs())
         };
@@ -154,21 +180,57 @@ impl<'a> Call<'a> {
         let judged = |caller: &Caller, bucket: &Arc<Bucket>| self.permission(caller, bucket, needs);
         let act = &act;
         self.under_settings(bucket, judged, |caller, bucket, permission| async move {
-            let seen = self.see((key, version), &permission).await?;
+            let seen = if permission.needs.is_empty() {
+                None
+            } else {
+                Some(seen(&self.see((key, version), &permission).await?))
+            };
             act(caller.actor, bucket, seen).await
         })
         .await
     }
 
-    /// Looks at the object, if something depends on it.
+    /// As [`Call::decided_change`], for what the object's owner must allow: `act` is given the version too.
+    pub(crate) async fn decided_by_owner<T, F>(
+        &self,
+        bucket: &str,
+        name: (&str, Option<VersionName>),
+        act: impl Fn(Actor, Arc<Bucket>, VersionRow, Option<Seen>) -> F,
+    ) -> std::result::Result<T, PutError<S3Error>>
+    where
+        F: Future<Output = std::result::Result<T, PutError<S3Error>>>,
+    {
+        let judged = |caller: &Caller, bucket: &Arc<Bucket>| self.permission(caller, bucket, self.needs());
+        let act = &act;
+        self.under_settings(bucket, judged, |caller, bucket, permission| async move {
+            let is_open = !permission.needs.is_empty();
+            let version = match self.see(name, &permission).await {
+                // What is not there grants nothing.
+                Err(PutError::Failed(Error::Rejected(Rejection::NoSuchKey | Rejection::NoSuchVersion)))
+                    if is_open =>
+                {
+                    permission
+                        .check(&Metadata::default())
+                        .map_err(PutError::Refused)?;
+                    return Err(Error::Rejected(
+                        name.1.map_or(Rejection::NoSuchKey, |_| Rejection::NoSuchVersion),
+                    )
+                    .into());
+                }
+                found => found?,
+            };
+            let seen = (is_open || version.metadata.stored_for().is_some()).then(|| seen(&version));
+            act(caller.actor, bucket, version, seen).await
+        })
+        .await
+    }
+
+    /// The object, if it passes.
     async fn see(
         &self,
         (key, version): (&str, Option<VersionName>),
         permission: &ObjectPermission<'_>,
-    ) -> std::result::Result<Option<Seen>, PutError<S3Error>> {
-        if permission.needs.is_empty() {
-            return Ok(None);
-        }
+    ) -> std::result::Result<VersionRow, PutError<S3Error>> {
         let name = ObjectName {
             bucket: permission.bucket.row.bucket,
             key: key.to_owned(),
@@ -179,15 +241,19 @@ impl<'a> Call<'a> {
             (Lookup::Found(found), _) => {
                 let version = found.version;
                 permission.check(&version.metadata).map_err(PutError::Refused)?;
-                return Ok(Some(Seen {
-                    version: version.version,
-                    tags: version.metadata.tags,
-                }));
+                return Ok(version);
             }
             (_, None) => Rejection::NoSuchKey,
             (Lookup::Nothing, Some(_)) => Rejection::NoSuchVersion,
             (Lookup::DeleteMarker(_), Some(_)) => Rejection::DeleteMarker,
         };
         Err(Error::Rejected(refused).into())
+    }
+}
+
+fn seen(version: &VersionRow) -> Seen {
+    Seen {
+        version: version.version,
+        tags: version.metadata.tags.clone(),
     }
 }
