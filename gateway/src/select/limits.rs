@@ -2,6 +2,8 @@
 
 /// Bytes of a statement, as in Amazon S3.
 pub const EXPRESSION_BYTES_MAX: usize = 256 * 1024;
+/// Words, literals and signs of a statement: parsed, each takes up to some 200 bytes of memory.
+pub const TOKENS_MAX: usize = 100_000;
 /// Levels of nesting in an expression, a JSON record and a Parquet schema. All recursion is bounded by it, that of `Drop` too.
 pub const DEPTH_MAX: usize = 100;
 /// Bytes of a record that is read or written, as in Amazon S3.

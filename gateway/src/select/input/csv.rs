@@ -23,11 +23,13 @@ pub(super) fn scan(scan: &Scan<'_>, options: &CsvInput, consumer: &mut Consumer<
         line: Vec::new(),
         offset,
         lines: 0,
+        has_several_headers: false,
     };
     let mut row = Row::default();
     if options.header != Header::None && !reader.read(&mut row)? {
         return Ok(());
     }
+    reader.has_several_headers = row.ends.len() > 1;
     if options.header == Header::Use {
         row.names = row.texts().map(Rc::from).collect();
     }
@@ -123,6 +125,11 @@ impl Row {
             .collect()
     }
 
+    fn clear(&mut self) {
+        self.text.clear();
+        self.ends.clear();
+    }
+
     fn texts(&self) -> impl Iterator<Item = &str> {
         (0..self.ends.len()).map(|index| self.field(index).unwrap_or_default())
     }
@@ -184,13 +191,13 @@ struct Reader<'a> {
     offset: u64,
     /// Lines that were read.
     lines: u64,
+    has_several_headers: bool,
 }
 
 impl Reader<'_> {
     /// Whether there was another record. Empty lines and comments are none.
     fn read(&mut self, row: &mut Row) -> Result<bool> {
-        row.text.clear();
-        row.ends.clear();
+        row.clear();
         let mut is_quoted = false;
         loop {
             read_line(&mut self.text, self.delimiter.as_bytes(), &mut self.line)?;
@@ -222,6 +229,11 @@ impl Reader<'_> {
             is_quoted = row.split(line, is_quoted, &self.options.dialect);
             if row.text.len() > RECORD_BYTES_MAX || row.ends.len() > RECORD_VALUES_MAX {
                 return Err(too_large());
+            }
+            // Only under several headers is a line of white space surely no record.
+            if self.has_several_headers && row.ends.len() == 1 && !is_quoted && line.trim_ascii().is_empty() {
+                row.clear();
+                continue;
             }
             if !is_quoted {
                 return Ok(true);

@@ -1,5 +1,6 @@
 //! The words and signs of a statement, and a cursor over them.
 
+use super::super::limits::TOKENS_MAX;
 use super::super::{Code, Error, Result};
 
 /// Longer ones before their beginnings.
@@ -66,6 +67,10 @@ impl<'a> Tokens<'a> {
         };
         let mut rest = skip_space(statement);
         while !rest.is_empty() {
+            if tokens.all.len() == TOKENS_MAX {
+                let message = format!("The statement has more than {TOKENS_MAX} words, literals and signs.");
+                return Err(Code::ExpressionTooLong.error(message));
+            }
             let offset = statement.len() - rest.len();
             let (kind, bytes) = first_token(rest).map_err(|(code, what)| {
                 code.error(format!(

@@ -138,7 +138,13 @@ impl Value {
         };
         cast.ok_or_else(|| {
             let to = format!("{to:?}").to_uppercase();
-            Code::CastFailed.error(format!("Cannot cast {} to {to}.", self.describe()))
+            let advice = match self {
+                Self::Text(text) if text.is_empty() => {
+                    " Cast NULLIF(column, '') to get NULL for empty fields."
+                }
+                _ => "",
+            };
+            Code::CastFailed.error(format!("Cannot cast {} to {to}.{advice}", self.describe()))
         })
     }
 

@@ -137,7 +137,8 @@ fn statements_filter_and_aggregate_or_say_what_is_wrong() {
 /// A test's thread has as much stack as a select's.
 #[test]
 fn long_chains_work_and_deep_nesting_is_refused() {
-    assert_eq!(values(&format!("0{}", "+1".repeat(100_000))), "100000");
+    assert_eq!(values(&format!("0{}", "+1".repeat(45_000))), "45000");
+    assert_eq!(values(&"+1".repeat(50_000)), "ExpressionTooLong");
     assert_eq!(values(&format!("{}n=7", "n=1 OR ".repeat(20_000))), "true");
     for (open, close) in [
         ("(", ")"),

@@ -17,7 +17,7 @@ fn files_are_read_as_people_save_them() {
     let table = "\"a\",b\n# a note, with a \"\n1,\"ü\"\n\n3,";
     for (format, text) in [(csv(|_| {}), table), (Format::JsonLines, lines)] {
         for line_end in ["\n", "\r\n", "\r"] {
-            for (before, after) in [("", ""), ("\u{feff}", "\n"), ("\n", "\n\n")] {
+            for (before, after) in [("", ""), ("\u{feff}", "\n"), ("\n", "\n\n \t\n")] {
                 let saved = format!("{before}{text}{after}").replace('\n', line_end);
                 assert_eq!(all(format.clone(), &saved), TWO, "{saved:?}");
             }
@@ -57,6 +57,7 @@ fn every_option_of_csv_acts() {
             r##"{"a":"1\r\n\n#"}"##,
         ),
         (csv(|_| {}), "a\n\"1\n2\"", "CSVEscapingRecordDelimiter"),
+        (csv(|_| {}), "a\n ", r#"{"a":" "}"#),
         (csv(|_| {}), "a\n\"1", "CSVParsingError"),
     ] {
         assert_eq!(all(format, object), expected, "{object}");
