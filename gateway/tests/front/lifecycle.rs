@@ -3,6 +3,7 @@
 use super::Gateway;
 use super::access::{root, send_as, user};
 use super::client::Answer;
+use super::notifications::{self, VERSIONING, Webhook, until};
 use serde_json::json;
 use ullage_gateway::time::UnixMs;
 use ullage_model::cluster_time::WallTime;
@@ -257,7 +258,7 @@ async fn answers_tell_when_objects_expire_and_uploads_are_aborted() {
 /// Does what a leader does in the next minutes, if days last a second.
 fn lead(gateway: &Gateway) {
     let mut agenda = Agenda::default();
-    for minutes in 1..5 {
+    for minutes in 1..8 {
         let now = WallTime(gateway.store.wall().0 + minutes * 60_000);
         gateway.metad.command(&Command::SettleAccounts { now });
         while let Some(step) = gateway.metad.read(|rows| agenda.next(rows, Day(1000)).unwrap()) {
@@ -337,4 +338,76 @@ async fn setting_rules_and_restoring_need_their_own_rights_and_nothing_is_archiv
     root(&gateway, "PUT", "/nowhere?lifecycle", &[], &rules)
         .await
         .expect_error(404, "NoSuchBucket");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_rules_do_is_told_to_notification_targets() {
+    let gateway = start().await;
+    let hook = Webhook::start(&gateway, 100).await;
+    let events = notifications::rule("hook", &["LifecycleExpiration:*", "LifecycleTransition"], &[]);
+    let events = el("NotificationConfiguration", events);
+    for (target, body) in [
+        ("/aging?notification", events.as_str()),
+        ("/aging?versioning", VERSIONING),
+        ("/aging/key", "abc"),
+    ] {
+        root(&gateway, "PUT", target, &[], body).await.expect(200);
+    }
+    let actions =
+        transition(1, "SINGLE") + EXPIRE + &el("NoncurrentVersionExpiration", el("NoncurrentDays", 1));
+    set(
+        &gateway,
+        &rule("", &el("ObjectSizeGreaterThan", 1), &actions),
+        &[],
+    )
+    .await
+    .expect(200);
+    lead(&gateway);
+    until("three events", async || hook.events("key").len() >= 3).await;
+    assert_eq!(
+        hook.events("key"),
+        [
+            "LifecycleTransition",
+            "LifecycleExpiration:DeleteMarkerCreated",
+            "LifecycleExpiration:Delete"
+        ]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn objects_that_are_renamed_or_grow_are_judged_as_they_are_then() {
+    let gateway = start().await;
+    let rules =
+        rule("", &el("Prefix", "trash/"), EXPIRE) + &rule("", &el("ObjectSizeGreaterThan", 4), EXPIRE);
+    set(&gateway, &rules, &[]).await.expect(200);
+    lead(&gateway);
+    // The leader's clock is right again.
+    gateway.metad.command(&Command::SettleAccounts {
+        now: gateway.store.wall(),
+    });
+    for key in ["trash/a", "b", "grows"] {
+        root(&gateway, "PUT", &format!("/aging/{key}"), &[], "abc")
+            .await
+            .expect(200);
+    }
+    for (target, header, body) in [
+        (
+            "/aging/rescued?renameObject",
+            ("x-amz-rename-source", "/aging/trash/a"),
+            "",
+        ),
+        (
+            "/aging/trash/b?renameObject",
+            ("x-amz-rename-source", "/aging/b"),
+            "",
+        ),
+        ("/aging/grows", ("x-amz-write-offset-bytes", "3"), "def"),
+    ] {
+        root(&gateway, "PUT", target, &[header], body).await.expect(200);
+    }
+    lead(&gateway);
+    assert_eq!(
+        root(&gateway, "GET", "/aging", &[], "").await.elements("Key"),
+        ["rescued"]
+    );
 }

@@ -88,15 +88,15 @@ impl<'a> Head<'a> {
     /// InvalidRequest for a head that two readers could understand
     /// differently (Host, Content-Length, Transfer-Encoding).
     pub fn parse(parts: &'a request::Parts, endpoint: &Endpoint) -> Result<Self> {
-Self::with_query(parts, endpoint, parts.uri.query().unwrap_or(""))
-}
+        Self::with_query(parts, endpoint, parts.uri.query().unwrap_or(""))
+    }
 
-/// As [`Head::parse`], as if there were no query.
-pub(crate) fn parse_without_query(parts: &'a request::Parts, endpoint: &Endpoint) -> Result<Self> {
-Self::with_query(parts, endpoint, "")
-}
+    /// As [`Head::parse`], as if there were no query.
+    pub(crate) fn parse_without_query(parts: &'a request::Parts, endpoint: &Endpoint) -> Result<Self> {
+        Self::with_query(parts, endpoint, "")
+    }
 
-fn with_query(parts: &'a request::Parts, endpoint: &Endpoint, raw_query: &'a str) -> Result<Self> {
+    fn with_query(parts: &'a request::Parts, endpoint: &Endpoint, raw_query: &'a str) -> Result<Self> {
         check_header_bounds(&parts.headers)?;
         let host = host(parts)?;
         let (content_length, transfer_chunked) = framing(&parts.headers)?;
