@@ -115,6 +115,8 @@ pub struct GatewayConfig {
     pub upload_memory: u64,
     /// Whether S3 takes Signature Version 2 beside Version 4.
     pub signature_v2: bool,
+    /// URLs of the OpenID Connect issuers whose ID tokens STS takes, and whose keys it may fetch.
+    pub oidc_issuers: Vec<String>,
     /// Whether `/metrics/buckets` on the admin port shows what each bucket holds, to everybody who reaches it.
     pub metrics_buckets: bool,
     /// Lets plain HTTP be served beyond loopback.
@@ -152,6 +154,7 @@ impl Default for GatewayConfig {
             inline_bytes: INLINE_BYTES_MAX,
             upload_memory: UPLOAD_MEMORY_DEFAULT,
             signature_v2: true,
+            oidc_issuers: Vec::new(),
             metrics_buckets: false,
             insecure: false,
             tls_cert_file: None,
@@ -185,6 +188,7 @@ impl GatewayConfig {
             return Err(Error::Config("region is empty".to_owned()));
         }
         self.check_website_domain()?;
+        self.check_oidc_issuers()?;
         if self.access_log_interval_s == 0 {
             return Err(Error::Config(
                 "access_log_interval_s is 0: give 1 or more".to_owned(),
@@ -212,6 +216,24 @@ impl GatewayConfig {
             }
         }
         Ok(())
+    }
+
+    fn check_oidc_issuers(&self) -> Result<(), Error> {
+        let is_issuer = |url: &str| {
+            let has_scheme = url.starts_with("https://") || url.starts_with("http://");
+            has_scheme && !url.contains(['?', '#', '@', ' ']) && reqwest::Url::parse(url).is_ok()
+        };
+        match self
+            .oidc_issuers
+            .iter()
+            .map(|url| url.trim())
+            .find(|url| !url.is_empty() && !is_issuer(url))
+        {
+            Some(url) => Err(Error::Config(format!(
+                "oidc_issuers: {url:?} is no issuer: give what its tokens say as iss, like https://id.example.com"
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Every host below the domain of websites is a website, so none of S3's may be there.

@@ -92,6 +92,7 @@ pub fn run(
             access_log_interval: Duration::from_secs(config.access_log_interval_s),
             root,
             signature_v2: config.signature_v2,
+            oidc_issuers: config.oidc_issuers.clone(),
             metrics_buckets: config.metrics_buckets,
             answer_patience: ANSWER_PATIENCE,
             tls,

@@ -1,5 +1,6 @@
 //! `ullage admin`: asks the gateway's admin port and prints what it says. The API itself is the gateway's.
 
+mod accounts;
 mod apply;
 mod backup;
 mod buckets;
@@ -27,6 +28,7 @@ mod why;
 mod xml;
 
 use crate::text_file;
+use accounts::{AccountCommand, NewKeys};
 use anyhow::Context;
 use apply::Apply;
 use backup::Backup;
@@ -132,6 +134,9 @@ enum Command {
     /// Invitations.
     #[command(subcommand)]
     Invite(InviteCommand),
+    /// Accounts: owners of buckets, each with users of its own.
+    #[command(subcommand)]
+    Account(AccountCommand),
     /// Users of S3.
     #[command(subcommand)]
     User(UserCommand),
@@ -234,12 +239,11 @@ enum UserCommand {
 struct NewUser {
     /// Its name.
     name: String,
-    /// Its access key; without one, keys are made and shown this once.
-    #[arg(long, requires = "secret_key")]
-    access_key: Option<String>,
-    /// Its secret key.
-    #[arg(long, requires = "access_key")]
-    secret_key: Option<String>,
+    /// Number or name of its account [default: the first].
+    #[arg(long)]
+    account: Option<String>,
+    #[command(flatten)]
+    keys: NewKeys,
     /// `readwrite`, `readonly`, `none` (nothing but what buckets grant), or a file with a policy document.
     #[arg(long, default_value = "readwrite")]
     policy: String,
@@ -419,6 +423,7 @@ async fn ask(client: &Client, command: &Command, as_json: bool) -> anyhow::Resul
         Command::Metad(command) => members::metad(client, command).await,
         Command::Upgrade(command) => upgrade::ask(client, command).await,
         Command::Invite(InviteCommand::Vendor(invitation)) => members::invite(client, invitation).await,
+        Command::Account(command) => accounts::ask(client, command).await,
         Command::User(UserCommand::Create(user)) => create_user(client, user).await,
         Command::User(UserCommand::List) => client.get("/v1/users", &[]).await,
         Command::User(UserCommand::Policy { name, policy: new }) => {
@@ -456,31 +461,23 @@ fn named<'a>(object: &'a str, version: Option<&'a str>) -> anyhow::Result<Vec<(&
 async fn create_user(client: &Client, user: &NewUser) -> anyhow::Result<Value> {
     #[derive(Serialize)]
     struct Body<'a> {
+        #[serde(skip_serializing_if = "Option::is_none")]
+        account: Option<&'a str>,
         name: &'a str,
         access_key: &'a str,
         secret_key: &'a str,
         policy: Box<RawValue>,
     }
-    let given = user.access_key.clone().zip(user.secret_key.clone());
-    let is_given = given.is_some();
-    let keys = match given {
-        Some((access_key, secret_key)) => Credentials {
-            access_key,
-            secret_key,
-        },
-        None => Credentials::fresh()?,
-    };
+    let keys = user.keys.pair()?;
     let body = Body {
+        account: user.account.as_deref(),
         name: &user.name,
         access_key: &keys.access_key,
         secret_key: &keys.secret_key,
         policy: policy_named(&user.policy)?,
     };
-    let mut answer = client.post("/v1/users", &body).await?;
-    if let Some(made) = answer.as_object_mut().filter(|_| !is_given) {
-        made.insert("secret_key".to_owned(), keys.secret_key.into());
-    }
-    Ok(answer)
+    let answer = client.post("/v1/users", &body).await?;
+    Ok(user.keys.shown(answer, keys))
 }
 
 async fn policy(client: &Client, name: &str, policy: Option<&str>) -> anyhow::Result<Value> {

@@ -1,5 +1,6 @@
 //! Which table shows which answer.
 
+use super::accounts;
 use super::apply;
 use super::buckets::BucketCommand;
 use super::classes;
@@ -180,6 +181,7 @@ pub(super) fn table(command: &Command, answer: &Value) -> Table {
                 ("QUOTA OBJECTS", "/quota_objects"),
             ],
         ),
+        Command::Account(command) => accounts::table(command, answer),
         Command::User(UserCommand::List) => Table::rows(
             answer,
             &[("USER", "/user"), ("NAME", "/name"), ("POLICY", "/policy")],

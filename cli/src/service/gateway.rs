@@ -76,6 +76,14 @@ pub struct Options {
     /// [default: true].
     #[arg(long, value_name = "BOOL", env = "ULLAGE_SIGNATURE_V2", value_parser = BoolishValueParser::new())]
     signature_v2: Option<bool>,
+    /// URLs of the OpenID Connect issuers whose ID tokens STS takes, and whose keys it may fetch.
+    #[arg(
+        long,
+        value_name = "URL,...",
+        env = "ULLAGE_OIDC_ISSUERS",
+        value_delimiter = ','
+    )]
+    oidc_issuers: Option<Vec<String>>,
     /// Whether /metrics/buckets on the admin port tells what each bucket holds, without keys, to whoever reaches it [default: false].
     #[arg(long, value_name = "BOOL", env = "ULLAGE_METRICS_BUCKETS", value_parser = BoolishValueParser::new())]
     metrics_buckets: Option<bool>,

@@ -99,6 +99,7 @@ impl Services {
                 secret_key: layout.credentials.secret_key.clone().into(),
             },
             signature_v2: settings.signature_v2,
+            oidc_issuers: settings.oidc_issuers.clone(),
             metrics_buckets: settings.metrics_buckets,
             answer_patience: ANSWER_PATIENCE,
             tls,

@@ -102,6 +102,14 @@ pub struct Options {
     /// [default: true].
     #[arg(long, value_name = "BOOL", env = "ULLAGE_SIGNATURE_V2", value_parser = BoolishValueParser::new())]
     signature_v2: Option<bool>,
+    /// URLs of the OpenID Connect issuers whose ID tokens STS takes, and whose keys it may fetch.
+    #[arg(
+        long,
+        value_name = "URL,...",
+        env = "ULLAGE_OIDC_ISSUERS",
+        value_delimiter = ','
+    )]
+    oidc_issuers: Option<Vec<String>>,
     /// Whether /metrics/buckets on the admin port tells what each bucket holds, without keys, to whoever reaches it [default: false].
     #[arg(long, value_name = "BOOL", env = "ULLAGE_METRICS_BUCKETS", value_parser = BoolishValueParser::new())]
     metrics_buckets: Option<bool>,
@@ -164,6 +172,8 @@ pub struct Settings {
     pub restore_from: Option<PathBuf>,
     /// Whether S3 takes Signature Version 2.
     pub signature_v2: bool,
+    /// URLs of the OpenID Connect issuers whose ID tokens STS takes, and whose keys it may fetch.
+    pub oidc_issuers: Vec<String>,
     /// Whether the admin port tells everybody what buckets hold.
     pub metrics_buckets: bool,
     /// The certificate that S3 is served under, and its key; none = plain HTTP.
@@ -226,6 +236,7 @@ impl Settings {
                 .signature_v2
                 .or(file.signature_v2)
                 .unwrap_or(defaults.signature_v2),
+            oidc_issuers: given.oidc_issuers.or(file.oidc_issuers).unwrap_or_default(),
             metrics_buckets: given
                 .metrics_buckets
                 .or(file.metrics_buckets)
@@ -310,6 +321,7 @@ impl Settings {
             region: self.region.clone(),
             domain: self.domain.clone(),
             website_domain: self.website_domain.clone(),
+            oidc_issuers: self.oidc_issuers.clone(),
             access_log_interval_s: self.access_log_interval_s,
             inline_bytes: self.inline_bytes.unwrap_or(defaults.inline_bytes),
             upload_memory: self.upload_memory.unwrap_or(defaults.upload_memory),

@@ -47,6 +47,8 @@ pub struct ServerSettings {
     pub root: RootKeys,
     /// Whether S3 takes Signature Version 2 beside Version 4.
     pub signature_v2: bool,
+    /// URLs of the OpenID Connect issuers whose ID tokens STS takes, and whose keys it may fetch.
+    pub oidc_issuers: Vec<String>,
     /// How long a client waits for the head of an answer that may take long, and for each byte behind it:
     /// [`crate::api::limits::ANSWER_PATIENCE`] but in tests.
     pub answer_patience: Duration,
@@ -116,7 +118,7 @@ pub fn run(
             root: settings.root,
             signing_keys: SigningKeys::new(),
             signature_v2: settings.signature_v2,
-            issuers: Issuers::new(&[]),
+            issuers: Issuers::new(&settings.oidc_issuers),
             answer_patience: settings.answer_patience,
             listings: Budget::new(LISTING_MEMORY, "memory for listings is used up"),
             selects: Budget::new(SELECT_MEMORY, "too many selects are running"),

@@ -204,6 +204,7 @@ impl Gateway {
                 secret_key: SECRET_KEY.to_owned().into(),
             },
             signature_v2: true,
+            oidc_issuers: Vec::new(),
             metrics_buckets: false,
             answer_patience: ANSWER_PATIENCE,
             tls: None,

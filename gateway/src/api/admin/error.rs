@@ -6,6 +6,7 @@ use crate::error::Error;
 use http::StatusCode;
 use serde::Serialize;
 use tracing::error;
+use ullage_model::namespace::identity::IdentityProblem;
 use ullage_model::rejection::{Rejection, ReservationProblem};
 
 /// One refusal or failure.
@@ -94,7 +95,8 @@ impl From<Error> for AdminError {
 
 fn status_of(rejection: &Rejection) -> StatusCode {
     match rejection {
-        Rejection::UserExists(_) => StatusCode::CONFLICT,
+        Rejection::Identity(IdentityProblem::Missing(_)) => StatusCode::NOT_FOUND,
+        Rejection::UserExists(_) | Rejection::Identity(_) => StatusCode::CONFLICT,
         Rejection::NoSuchUser
         | Rejection::NoSuchAccessKey
         | Rejection::NoSuchBucket

@@ -1,6 +1,7 @@
 //! Which function answers each route of the admin API. The functions are in one file for each family of routes, in this
 //! module and beside it.
 
+mod accounts;
 mod backups;
 mod classes;
 mod documents;
@@ -87,6 +88,12 @@ impl AdminApi {
             Route::ReturnReservation(name) => json(&reservations::give_back(call, &name).await?),
             Route::Leases => json(&room::leases(call).await?),
             Route::Paths => json(&room::paths(call)),
+            Route::Accounts => json(&accounts::list(call).await?),
+            Route::CreateAccount => json(&accounts::create(call, &self.shared.root.access_key).await?),
+            Route::DeleteAccount => json(&accounts::delete(call).await?),
+            Route::ReplaceAccountKey => {
+                json(&accounts::replace_key(call, &self.shared.root.access_key).await?)
+            }
             Route::Users => json(&users::list(call).await?),
             Route::CreateUser => json(&users::create(call, &self.shared.root.access_key).await?),
             Route::PolicyOfUser => json(&users::policy(call).await?),

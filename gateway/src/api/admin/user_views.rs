@@ -62,6 +62,8 @@ impl From<UserRow> for UserPolicyView {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewUser {
+    /// Number or name; the first account if there is none.
+    pub(super) account: Option<String>,
     pub(super) name: String,
     pub(super) access_key: String,
     pub(super) secret_key: String,

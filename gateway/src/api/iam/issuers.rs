@@ -43,6 +43,8 @@ impl Issuers {
     pub(crate) fn new(urls: &[String]) -> Self {
         Self(
             urls.iter()
+                .map(|url| url.trim())
+                .filter(|url| !url.is_empty())
                 .map(|url| (url.trim_end_matches('/').to_owned(), Arc::default()))
                 .collect(),
         )

@@ -250,6 +250,24 @@ fn check_trust(
         resource: Some(&trust),
         ..Policies::default()
     };
+    // A trust policy that names the caller, or everybody, must not let a session shed its policies by a new session.
+    if let (Some(limits), Some(account)) = (identity.session, principal.account()) {
+        let identity = Identity {
+            policies: limits,
+            ..Identity::default()
+        };
+        judge(
+            principal,
+            action,
+            &resource,
+            &facts,
+            Policies {
+                identity,
+                account,
+                ..Policies::default()
+            },
+        )?;
+    }
     let needs = [
         Some(action),
         terms.tags.first().map(|_| "sts:TagSession"),

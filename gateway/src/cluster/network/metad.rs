@@ -232,7 +232,7 @@ impl MetadClient for NetworkMetad {
 
     fn query(&self, query: Query) -> Answered<'_, QueryReply> {
         async move {
-            if query.reads_many_rows() {
+            if query.goes_alone() {
                 return self.ask(routes::QUERY, &query, METAD_PATIENCE).await;
             }
             let nodes = Arc::clone(&self.nodes);

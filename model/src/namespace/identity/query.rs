@@ -71,6 +71,13 @@ pub enum IdentityQuery {
     Count(AccountId, Link),
 }
 
+impl IdentityQuery {
+    /// Whether it may wait behind listings. Those on which S3's requests wait do not.
+    pub(crate) fn reads_many_rows(&self) -> bool {
+        !matches!(self, Self::Signer(_) | Self::Rights(..) | Self::Accounts(Some(_)))
+    }
+}
+
 /// An entity, and what other rows say of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entity {

@@ -275,4 +275,4 @@ impl EntityRow {
     }
 }
 
-versioned!(AccountRow, EntityRow);
+versioned!(AccountRow as "IdentityAccountRow", EntityRow);

@@ -302,6 +302,12 @@ impl Query {
         check_level(level, self.level())
     }
 
+    /// Whether it is not sent together with others. A user's policies are few rows, but may be megabytes.
+    #[must_use]
+    pub fn goes_alone(&self) -> bool {
+        self.reads_many_rows() || matches!(self, Self::Identity(_))
+    }
+
     /// Whether answering it may read more than a few rows: such a question goes by itself.
     #[must_use]
     pub fn reads_many_rows(&self) -> bool {
@@ -328,12 +334,12 @@ impl Query {
                 | Self::Users
                 | Self::AccessKeys
                 | Self::UsersNamed(_)
-                | Self::Identity(_)
                 | Self::Grants(_)
                 | Self::Lifecycle(_)
                 | Self::Outbox(_)
                 | Self::Reports(_)
         ) || matches!(self, Self::Usage(buckets) if buckets.len() > 1)
+            || matches!(self, Self::Identity(asked) if asked.reads_many_rows())
             || matches!(self, Self::Encryption(asked) if asked.reads_many_rows())
     }
 }

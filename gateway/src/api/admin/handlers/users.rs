@@ -1,5 +1,6 @@
 //! Users, their policies and their access keys.
 
+use super::accounts;
 use super::documents::document;
 use crate::api::admin::Call;
 use crate::api::admin::error::{AdminError, Result};
@@ -10,6 +11,7 @@ use crate::api::s3::limits::ACCESS_KEY_BYTES_MAX;
 use http::StatusCode;
 use tracing::info;
 use ullage_model::limits::NAME_BYTES_MAX;
+use ullage_model::namespace::identity::{AccountId, IdentityCommand};
 use ullage_model::namespace::rows::UserRow;
 
 /// Shortest secret key.
@@ -28,18 +30,22 @@ pub(super) async fn create(call: &Call, root_access_key: &str) -> Result<UserMad
     let new: NewUser = document(call)?;
     let secret = zeroize::Zeroizing::new(new.secret_key);
     check_name(&new.name)?;
-    check_access_key(&new.access_key)?;
+    check_keys(&new.access_key, &secret, root_access_key)?;
     let policy = new.policy.read()?;
-    if secret.len() < SECRET_BYTES_MIN || secret.len() > NAME_BYTES_MAX {
-        return Err(AdminError::invalid(format!(
-            "a secret key has {SECRET_BYTES_MIN} to {NAME_BYTES_MAX} bytes"
-        )));
+    if matches!(new.name.as_str(), ROOT_NAME | ANONYMOUS_NAME) {
+        return Err(taken());
     }
-    if matches!(new.name.as_str(), ROOT_NAME | ANONYMOUS_NAME) || new.access_key == root_access_key {
-        return Err(AdminError::new(
-            StatusCode::CONFLICT,
-            "Refused",
-            "the name or the access key is taken by the system",
+    let account = match &new.account {
+        Some(named) => accounts::find(call, named).await?.account,
+        None => AccountId::FIRST,
+    };
+    if new
+        .name
+        .split_once('/')
+        .is_some_and(|(first, _)| account != AccountId::FIRST || AccountId::parse(first).is_some())
+    {
+        return Err(AdminError::invalid(
+            "give the user's name without a slash, and its account by --account",
         ));
     }
     // What the line of the request cannot say, because it stands in the document. Never the secret.
@@ -48,6 +54,7 @@ pub(super) async fn create(call: &Call, root_access_key: &str) -> Result<UserMad
             target: AUDIT,
             user = call.name,
             made = new.name,
+            %account,
             access_key = new.access_key,
             outcome,
             "a user and its access key"
@@ -55,6 +62,17 @@ pub(super) async fn create(call: &Call, root_access_key: &str) -> Result<UserMad
     });
     let made = async {
         let store = &call.store;
+        if account != AccountId::FIRST {
+            let (name, key) = (new.name.clone(), store.new_access_key(&new.access_key, &secret));
+            return Ok(store
+                .make_identity(IdentityCommand::CreateUser {
+                    account,
+                    name,
+                    policy,
+                    key,
+                })
+                .await?);
+        }
         let made = store.create_user(&new.name, policy, &new.access_key, &secret);
         Ok(made.await?)
     };
@@ -113,6 +131,28 @@ fn check_name(name: &str) -> Result<()> {
         )));
     }
     Ok(())
+}
+
+/// A key pair for somebody else than the cluster's root.
+pub(super) fn check_keys(access_key: &str, secret: &str, root_access_key: &str) -> Result<()> {
+    check_access_key(access_key)?;
+    if secret.len() < SECRET_BYTES_MIN || secret.len() > NAME_BYTES_MAX {
+        return Err(AdminError::invalid(format!(
+            "a secret key has {SECRET_BYTES_MIN} to {NAME_BYTES_MAX} bytes"
+        )));
+    }
+    if access_key == root_access_key {
+        return Err(taken());
+    }
+    Ok(())
+}
+
+fn taken() -> AdminError {
+    AdminError::new(
+        StatusCode::CONFLICT,
+        "Refused",
+        "the name or the access key is taken by the system",
+    )
 }
 
 /// Access keys stand in headers, between slashes and commas.

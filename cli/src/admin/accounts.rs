@@ -1,0 +1,101 @@
+//! `ullage admin account`, and the key pairs that new accounts and users get.
+
+use super::Credentials;
+use super::client::Client;
+use super::print::Table;
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+
+#[derive(Debug, Subcommand)]
+pub(super) enum AccountCommand {
+    /// Make an account, and an access key for its root user.
+    Create {
+        /// Its name, which S3 shows as that of an owner.
+        name: String,
+        /// An address by which access control lists can name it.
+        #[arg(long)]
+        email: Option<String>,
+        #[command(flatten)]
+        keys: NewKeys,
+    },
+    /// All accounts.
+    List,
+    /// Give an account's root user a new access key; those that it had are refused from now on.
+    ReplaceKey {
+        /// The account's number or name.
+        account: String,
+        #[command(flatten)]
+        keys: NewKeys,
+    },
+    /// Delete an account that has no buckets, with its users, groups, roles and policies.
+    Delete {
+        /// Its number or name.
+        account: String,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(super) struct NewKeys {
+    /// Its access key; without one, keys are made and shown this once.
+    #[arg(long, requires = "secret_key")]
+    access_key: Option<String>,
+    /// Its secret key.
+    #[arg(long, requires = "access_key")]
+    secret_key: Option<String>,
+}
+
+impl NewKeys {
+    /// Those that were given, or fresh ones.
+    pub(super) fn pair(&self) -> anyhow::Result<Credentials> {
+        Ok(match self.access_key.clone().zip(self.secret_key.clone()) {
+            Some((access_key, secret_key)) => Credentials {
+                access_key,
+                secret_key,
+            },
+            None => Credentials::fresh()?,
+        })
+    }
+
+    /// The answer, with the secret if that is fresh.
+    pub(super) fn shown(&self, mut answer: Value, pair: Credentials) -> Value {
+        if let Some(made) = answer.as_object_mut().filter(|_| self.secret_key.is_none()) {
+            made.insert("secret_key".to_owned(), pair.secret_key.into());
+        }
+        answer
+    }
+}
+
+pub(super) async fn ask(client: &Client, command: &AccountCommand) -> anyhow::Result<Value> {
+    match command {
+        AccountCommand::List => client.get("/v1/accounts", &[]).await,
+        AccountCommand::Delete { account } => {
+            client.delete_with("/v1/accounts", &[("account", account)]).await
+        }
+        AccountCommand::Create { name, email, keys } => {
+            let pair = keys.pair()?;
+            let body = json!({
+                "name": name, "email": email, "access_key": pair.access_key, "secret_key": pair.secret_key,
+            });
+            Ok(keys.shown(client.post("/v1/accounts", &body).await?, pair))
+        }
+        AccountCommand::ReplaceKey { account, keys } => {
+            let pair = keys.pair()?;
+            let body =
+                json!({"account": account, "access_key": pair.access_key, "secret_key": pair.secret_key});
+            Ok(keys.shown(client.put("/v1/accounts/key", &body).await?, pair))
+        }
+    }
+}
+
+pub(super) fn table(command: &AccountCommand, answer: &Value) -> Table {
+    let columns = [
+        ("ACCOUNT", "/account"),
+        ("NAME", "/name"),
+        ("EMAIL", "/email"),
+        ("CANONICAL ID", "/canonical_id"),
+    ];
+    match command {
+        AccountCommand::List => Table::rows(answer, &columns),
+        _ => Table::facts(answer),
+    }
+}

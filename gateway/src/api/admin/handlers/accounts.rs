@@ -1,0 +1,173 @@
+//! Accounts, and the keys of their root users.
+
+use super::documents::document;
+use super::users::check_keys;
+use crate::api::admin::Call;
+use crate::api::admin::error::{AdminError, Result};
+use crate::api::audit::{AUDIT, AuditLine};
+use serde::{Deserialize, Serialize};
+use tracing::info;
+use ullage_model::limits::NAME_BYTES_MAX;
+use ullage_model::namespace::identity::{AccountId, AccountName, AccountRow, IdentityCommand, IdentityReply};
+use zeroize::Zeroizing;
+
+/// An entry of `/v1/accounts`.
+#[derive(Debug, Serialize)]
+pub(super) struct Account {
+    /// Its 12 digits.
+    account: String,
+    name: String,
+    email: Option<String>,
+    canonical_id: String,
+    /// Of its root user, when that has just been set.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    access_key: Option<String>,
+}
+
+impl From<AccountRow> for Account {
+    fn from(row: AccountRow) -> Self {
+        Self {
+            account: row.account.to_string(),
+            canonical_id: row.account.canonical_id(),
+            name: row.name,
+            email: row.email,
+            access_key: None,
+        }
+    }
+}
+
+/// The answer to a deleted account.
+#[derive(Debug, Serialize)]
+pub(super) struct AccountDeleted {
+    deleted: String,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewAccount {
+    name: String,
+    email: Option<String>,
+    access_key: String,
+    secret_key: String,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewRootKey {
+    account: String,
+    access_key: String,
+    secret_key: String,
+}
+
+/// All accounts.
+pub(super) async fn list(call: &Call) -> Result<Vec<Account>> {
+    Ok(call
+        .store
+        .all_accounts()
+        .await?
+        .into_iter()
+        .map(Account::from)
+        .collect())
+}
+
+/// Makes an account with its root user.
+pub(super) async fn create(call: &Call, root_access_key: &str) -> Result<Account> {
+    let NewAccount {
+        name,
+        email,
+        access_key,
+        secret_key,
+    } = document(call)?;
+    let secret = Zeroizing::new(secret_key);
+    check_names(&name, email.as_deref())?;
+    check_keys(&access_key, &secret, root_access_key)?;
+    if !call.store.has_identities().await? {
+        return Err(AdminError::conflict(
+            "accounts can be made when the upgrade has been finalized: `ullage admin upgrade finalize`",
+        ));
+    }
+    let key = call.store.new_access_key(&access_key, &secret);
+    let command = IdentityCommand::CreateAccount {
+        name: name.clone(),
+        email,
+        key,
+    };
+    audited(call, &name, Some(&access_key), command).await?;
+    Ok(Account {
+        access_key: Some(access_key),
+        ..find(call, &name).await?.into()
+    })
+}
+
+/// Gives an account's root user a key in place of all that it has.
+pub(super) async fn replace_key(call: &Call, root_access_key: &str) -> Result<Account> {
+    let new: NewRootKey = document(call)?;
+    let secret = Zeroizing::new(new.secret_key);
+    check_keys(&new.access_key, &secret, root_access_key)?;
+    let row = find(call, &new.account).await?;
+    let key = call.store.new_access_key(&new.access_key, &secret);
+    audited(
+        call,
+        &row.name,
+        Some(&new.access_key),
+        IdentityCommand::ReplaceRootKey(row.account, key),
+    )
+    .await?;
+    Ok(Account {
+        access_key: Some(new.access_key),
+        ..row.into()
+    })
+}
+
+/// Deletes an account that has no buckets, with all that is in it.
+pub(super) async fn delete(call: &Call) -> Result<AccountDeleted> {
+    let row = find(call, call.required("account")?).await?;
+    audited(call, &row.name, None, IdentityCommand::DeleteAccount(row.account)).await?;
+    Ok(AccountDeleted {
+        deleted: row.account.to_string(),
+    })
+}
+
+/// The account of this number or name.
+pub(super) async fn find(call: &Call, named: &str) -> Result<AccountRow> {
+    let name = AccountId::parse(named).map_or_else(|| AccountName::Name(named.to_owned()), AccountName::Id);
+    let found = call.store.account(name).await?;
+    found.ok_or_else(|| {
+        AdminError::not_found(format!(
+            "there is no account {named:?}: see `ullage admin account list`"
+        ))
+    })
+}
+
+/// Submits a command until all of it is done, with a line for what the line of the request cannot say.
+async fn audited(
+    call: &Call,
+    account: &str,
+    access_key: Option<&str>,
+    command: IdentityCommand,
+) -> Result<()> {
+    let line = AuditLine::new(|outcome| {
+        info!(target: AUDIT, user = call.name, account, access_key, outcome, "a change of an account");
+    });
+    let change = async {
+        while call.store.change_identities(command.clone()).await? == IdentityReply::More {}
+        Ok(())
+    };
+    line.during(change, |error: &AdminError| error.code).await
+}
+
+fn check_names(name: &str, email: Option<&str>) -> Result<()> {
+    let is_text =
+        |text: &str| (1..=NAME_BYTES_MAX).contains(&text.len()) && !text.chars().any(char::is_control);
+    if !is_text(name) || AccountId::parse(name).is_some() {
+        return Err(AdminError::invalid(format!(
+            "an account's name has 1 to {NAME_BYTES_MAX} bytes and no control characters, and is not 12 digits"
+        )));
+    }
+    match email {
+        Some(email) if !is_text(email) || !email.contains('@') || email.contains(' ') => {
+            Err(AdminError::invalid(format!("{email:?} is no mail address")))
+        }
+        _ => Ok(()),
+    }
+}
