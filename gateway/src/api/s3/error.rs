@@ -56,6 +56,7 @@ error_codes! {
     EntityTooLarge 400 "Your proposed upload exceeds the maximum allowed object size.";
     EntityTooSmall 400 "Your proposed upload is smaller than the minimum allowed object size.";
     ExpiredToken 400 "The provided token has expired.";
+    IdMismatch 400 "Document ID does not match the specified configuration ID.";
     IllegalVersioningConfigurationException 400 "The Versioning element must be specified";
     IllegalLocationConstraintException 400 "The specified location constraint is not valid for this endpoint.";
     IncompleteBody 400 "You did not provide the number of bytes specified by the Content-Length HTTP header.";
@@ -81,6 +82,7 @@ error_codes! {
     InvalidRedirectLocation 400 "The website redirect location must have a prefix of 'http://' or 'https://' or '/'.";
     InvalidRequest 400 "Invalid Request";
     InvalidRetentionPeriod 400 "The default retention period must be a positive number of days or years, 100 years at most.";
+    InvalidS3DestinationBucket 400 "Invalid bucket ARN.";
     InvalidStorageClass 400 "The storage class that you specified is not valid.";
     InvalidTag 400 "The tag provided was not a valid tag. This error can occur if the tag did not pass input validation.";
     InvalidTargetBucketForLogging 400 "The target bucket for logging does not exist, or does not take logs of this bucket.";

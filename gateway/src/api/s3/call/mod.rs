@@ -126,6 +126,14 @@ pub(crate) enum Answer {
     },
 }
 
+impl Answer {
+    /// Its head, with the body if that is whole.
+    pub(crate) fn reply_mut(&mut self) -> &mut Reply {
+        let (Self::Whole(reply) | Self::Events(reply, _) | Self::Object { reply, .. }) = self;
+        reply
+    }
+}
+
 /// Changes a bucket, with a line of the audit log: who changed which, and what became of it. The change is on the heap,
 /// as few requests are one.
 pub(crate) async fn audited<T>(call: &Call<'_>, bucket: &str, change: BoxFuture<'_, Result<T>>) -> Result<T> {

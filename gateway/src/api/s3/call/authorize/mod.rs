@@ -42,7 +42,7 @@ use ullage_model::rejection::Rejection;
 #[derive(Debug)]
 pub(crate) struct Admission {
     /// The bucket under whose settings it was admitted.
-    bucket: Arc<Bucket>,
+    pub(crate) bucket: Arc<Bucket>,
     /// See [`Case::continues_upload`].
     continues_upload: bool,
 }
