@@ -38,7 +38,7 @@ pub(super) struct NewTarget {
     name: String,
     /// Where it is: http:// or https://; nats:// or tls:// for NATS.
     url: String,
-    /// The 12 digits of the account whose buckets may name it [default: the first account].
+    /// Name or number of the account whose buckets may name it [default: the first account].
     #[arg(long)]
     account: Option<String>,
     /// File with a webhook's bearer token, the token or password for NATS, or a store's secret key.

@@ -116,6 +116,12 @@ pub(super) async fn s3(gateway: &Gateway, method: &str, target: &str, body: &str
     send_as(gateway, "root", method, target, &[], body).await
 }
 
+/// Makes an account whose access key is its name.
+pub(super) async fn account(gateway: &Gateway, name: &str) {
+    let new = json!({"name": name, "access_key": name, "secret_key": "long enough"});
+    admin(gateway, "POST", "/v1/accounts", &new).await.expect(200);
+}
+
 /// A target as it is listed; `null` if it is not.
 pub(super) async fn target(gateway: &Gateway, name: &str) -> Value {
     let all = admin(gateway, "GET", "/v1/targets", &Value::Null)
@@ -398,7 +404,8 @@ async fn a_full_queue_refuses_changes_until_the_operator_gives_it_up() {
 #[tokio::test(flavor = "multi_thread")]
 async fn wrong_configurations_are_refused_and_change_nothing() {
     let (gateway, hook) = start(100).await;
-    let foreign = json!({"kind": "webhook", "url": hook.url, "account": "000000000007"});
+    account(&gateway, "other").await;
+    let foreign = json!({"kind": "webhook", "url": hook.url, "account": "other"});
     admin(&gateway, "PUT", "/v1/targets/foreign", &foreign)
         .await
         .expect(200);
@@ -481,4 +488,32 @@ async fn wrong_targets_are_refused_and_secrets_are_not_shown() {
     admin(&Gateway::start().await, "PUT", "/v1/targets/early", &plain)
         .await
         .expect(400);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backlog_longer_than_a_page_is_delivered_whole() {
+    let (gateway, hook) = start(1000).await;
+    hook.refuse(Some(("", 503)));
+    for number in 0..300 {
+        s3(
+            &gateway,
+            "PUT",
+            &format!("/first/{}", number % 30),
+            &"x".repeat(number / 30),
+        )
+        .await
+        .expect(200);
+    }
+    hook.refuse(None);
+    becomes(&gateway, "hook", "idle").await;
+    for key in 0..30 {
+        let records = hook.records(&key.to_string());
+        assert!(
+            records
+                .iter()
+                .map(|it| it["s3"]["object"]["size"].as_u64())
+                .eq((0..10).map(Some)),
+            "{key}"
+        );
+    }
 }

@@ -2,6 +2,7 @@
 
 use super::access::{send_as, user};
 use super::client::Answer;
+use super::encryption::{self, MINE, PAYROLL};
 use super::notifications::{self, TAGS, VERSIONING, Webhook, admin, becomes, s3, target, until};
 use super::{ACCESS_KEY, Gateway, SECRET_KEY};
 use serde_json::{Value, json};
@@ -342,4 +343,59 @@ async fn configurations_are_judged_as_s3_does() {
     replicate(&near, &everything())
         .await
         .expect_error(400, "InvalidRequest");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_the_owner_of_the_bucket_may_not_read_is_not_replicated() {
+    let (near, far) = start(100).await;
+    notifications::account(&near, "other").await;
+    near.client()
+        .send("PUT", "/first?acl", &[("x-amz-acl", "public-read-write")], b"")
+        .await
+        .expect(200);
+    replicate(&near, &everything()).await.expect(200);
+    for acl in ["private", "bucket-owner-read"] {
+        send_as(
+            &near,
+            "other",
+            "PUT",
+            &format!("/first/{acl}"),
+            &[("x-amz-acl", acl)],
+            "x",
+        )
+        .await
+        .expect(200);
+    }
+    resync(&near, false).await;
+    assert_eq!(versions(&far, "Key").await, ["bucket-owner-read"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_version_under_a_kms_key_goes_only_where_a_rule_names_another() {
+    let ((near, client), (far, _)) = (encryption::start().await, encryption::start().await);
+    for gateway in [&near, &far] {
+        s3(gateway, "PUT", "/first?versioning", VERSIONING)
+            .await
+            .expect(200);
+    }
+    connect(&near, &far, SECRET_KEY, 100).await;
+    let with_key = rule(2, "<Prefix>a/</Prefix>", "Enabled").replace(
+        "</Destination>",
+        "<EncryptionConfiguration><ReplicaKmsKeyID>payroll</ReplicaKmsKeyID></EncryptionConfiguration></Destination>\
+         <SourceSelectionCriteria><SseKmsEncryptedObjects><Status>Enabled</Status></SseKmsEncryptedObjects>\
+         </SourceSelectionCriteria>",
+    );
+    replicate(&near, &(with_key + &everything())).await.expect(200);
+    for (key, headers) in [("a/kms", PAYROLL), ("a/customer", MINE), ("b/kms", PAYROLL)] {
+        client
+            .send("PUT", &format!("/first/{key}"), headers, b"wages")
+            .await
+            .expect(200);
+    }
+    becomes(&near, "far", "idle").await;
+    assert_eq!(versions(&far, "Key").await, ["a/kms"]);
+    assert_eq!(target(&near, "far").await["failed"], 0);
+    let there = s3(&far, "GET", "/first/a/kms", "").await;
+    assert_eq!(there.header("x-amz-server-side-encryption"), Some("aws:kms"));
+    assert_eq!(there.text(), "wages");
 }

@@ -1,1 +1,177 @@
-//! Events.
+//! Notifications and replication from the real binary to servers that the tests start on this machine.
+
+use crate::{Work, script};
+use anyhow::{Context as _, ensure};
+use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use serde_json::Value;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::net::TcpListener;
+use ullage_integration::admin_json::Admin;
+use ullage_integration::clients::{self, Client};
+use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
+use ullage_integration::http1::Body;
+use ullage_integration::s3::{Request, S3};
+use ullage_integration::standalone::{Options, Standalone};
+use ullage_integration::{daemon, patient, settle};
+
+const BUCKET: &str = "events";
+const PATIENCE: Duration = Duration::from_secs(120);
+const CONFIGURATION: &[u8] =
+    b"<NotificationConfiguration><QueueConfiguration><Event>s3:ObjectCreated:*</Event>\
+    <Queue>arn:aws:sqs:us-east-1:000000000000:hook</Queue></QueueConfiguration></NotificationConfiguration>";
+
+/// A webhook for the events of one key, whose versions are told apart by their sizes.
+#[derive(Default)]
+struct Webhook {
+    /// It answers 503 to events of greater sizes.
+    takes: AtomicUsize,
+    /// Those that it took; one that is repeated at once counts once.
+    sizes: Mutex<Vec<usize>>,
+}
+
+impl Webhook {
+    async fn start(admin: &Admin, s3: &S3) -> anyhow::Result<Arc<Self>> {
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        admin.run(&[
+            "target",
+            "add",
+            "webhook",
+            "hook",
+            &format!("http://{}", listener.local_addr()?),
+        ])?;
+        let hook = Arc::new(Self::default());
+        let shared = Arc::clone(&hook);
+        let service = service_fn(move |request| Arc::clone(&shared).answer(request));
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service.clone()));
+            }
+        });
+        s3.create_bucket(BUCKET).await?;
+        let request = Request::object("PUT", BUCKET, "").query(&[("notification", "")]);
+        patient::send(s3, &request, Body::Bytes(CONFIGURATION))
+            .await?
+            .0
+            .expect(200)?;
+        Ok(hook)
+    }
+
+    async fn answer(
+        self: Arc<Self>,
+        request: http::Request<Incoming>,
+    ) -> anyhow::Result<http::Response<String>> {
+        let message: Value = serde_json::from_slice(&request.collect().await?.to_bytes())?;
+        let size = message["Records"][0]["s3"]["object"]["size"]
+            .as_u64()
+            .map(usize::try_from)
+            .transpose()?;
+        let is_taken = size <= Some(self.takes.load(Ordering::Relaxed));
+        let mut sizes = self.sizes.lock().expect("no panic");
+        sizes.extend(size.filter(|_| is_taken));
+        sizes.dedup();
+        Ok(http::Response::builder()
+            .status(if is_taken { 200 } else { 503 })
+            .body(String::new())?)
+    }
+
+    /// Takes the events up to this size, which must all come, and in order.
+    async fn take(&self, last: usize) -> anyhow::Result<()> {
+        self.takes.store(last, Ordering::Relaxed);
+        settle::until(PATIENCE, async || {
+            let sizes = self.sizes.lock().expect("no panic");
+            ensure!(sizes.iter().copied().eq(1..=last), "events of {sizes:?}");
+            Ok(())
+        })
+        .await
+    }
+}
+
+async fn write(s3: &S3, sizes: impl Iterator<Item = usize>) -> anyhow::Result<()> {
+    for size in sizes {
+        patient::put(s3, BUCKET, "key", Body::Bytes(&vec![0; size])).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn events_are_delivered_in_order_through_a_kill() -> anyhow::Result<()> {
+    let mut store = Standalone::start(Options::single()).await?;
+    let s3 = store.s3()?;
+    let hook = Webhook::start(&Admin::of(&store)?, &s3).await?;
+    write(&s3, 1..=6).await?;
+    hook.take(3).await?;
+    write(&s3, 7..=9).await?;
+    store.kill()?;
+    store.restart().await?;
+    hook.take(9).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn events_are_delivered_in_order_when_the_leader_and_their_gateway_go() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(Plan {
+        agents: vec![AgentPlan::default(); 2],
+        ..Plan::default()
+    })
+    .await?;
+    cluster.gateways[1].stop().await?;
+    let hook = Webhook::start(&cluster.admin(0), &cluster.s3(0)).await?;
+    write(&cluster.s3(0), 1..=9).await?;
+    hook.take(3).await?;
+    let leader = cluster.wait_for_leader(0).await?;
+    cluster.metads[leader].kill()?;
+    hook.take(6).await?;
+    cluster.gateways[1].restart().await?;
+    cluster.gateways[0].stop().await?;
+    write(&cluster.s3(1), 10..=12).await?;
+    hook.take(12).await
+}
+
+/// Runs a program that has a store of its own, and `ullage admin` for it.
+async fn run(test: &str, program: &str, arguments: &[&str]) -> anyhow::Result<()> {
+    let store = Standalone::start(Options::single()).await?;
+    let Some(python) = Client::of(test, "python", &store)? else {
+        return Ok(());
+    };
+    let python = python
+        .with("ULLAGE_BIN", &daemon::binary()?.to_string_lossy())
+        .with("ULLAGE_ADMIN_ENDPOINT", &store.admin_address().to_string());
+    let program = script(program);
+    let printed = Work::new()?.run(
+        &python,
+        &[&[program.to_str().context("a path")?], arguments].concat(),
+    )?;
+    assert_eq!(printed.lines().last(), Some("all well"), "{printed}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn events_reach_nats_and_jetstream() -> anyhow::Result<()> {
+    let test = "events_reach_nats_and_jetstream";
+    // Where Debian puts it, which is not in every user's PATH.
+    let Some(server) = clients::find("nats-server").or_else(|| clients::find("/usr/sbin/nats-server")) else {
+        clients::skip(
+            test,
+            "nats-server is not installed (`make test-tools` installs it)",
+        );
+        return Ok(());
+    };
+    run(test, "features/notifications.py", &[&server.to_string_lossy()]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bucket_is_replicated_into_a_second_store() -> anyhow::Result<()> {
+    let far = Standalone::start(Options::single()).await?;
+    let (url, keys) = (format!("http://{}", far.s3_address()), far.credentials()?);
+    run(
+        "a_bucket_is_replicated_into_a_second_store",
+        "features/replication.py",
+        &[&url, &keys.access_key, &keys.secret_key],
+    )
+    .await
+}

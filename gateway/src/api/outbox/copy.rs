@@ -24,8 +24,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tracing::debug;
 use ullage_model::cluster_time::WallTime;
-use ullage_model::ids::VersionName;
-use ullage_model::namespace::outbox::{Entry, Outcome, Replica, TEXT_BYTES_MAX, TargetId, Transfer};
+use ullage_model::ids::VersionId;
+use ullage_model::namespace::outbox::{Outcome, Replica, TEXT_BYTES_MAX, TargetId, Transfer};
 use ullage_model::namespace::rows::{Content, Etag, Metadata, VersionRow};
 use ullage_model::wire::metad::ByteRange;
 
@@ -48,37 +48,28 @@ const PART_PAUSES: [Duration; 3] = [
 
 /// The version that an entry names.
 #[derive(Clone)]
-pub(super) struct Source {
+struct Source {
     store: Arc<Store>,
     name: ObjectName,
+    /// Of a `null` version too, which may be replaced between two reads.
+    id: VersionId,
 }
 
 impl Source {
-    pub(super) fn new(store: &Arc<Store>, entry: &Entry, version: VersionName) -> Self {
-        let name = ObjectName {
-            bucket: entry.bucket,
-            key: entry.key.clone(),
-            version: Some(version),
-            request_id: 0,
-        };
-        Self {
-            store: Arc::clone(store),
-            name,
-        }
-    }
-
     /// Its verified bytes.
     fn read(&self, range: Range<u64>) -> BoxStream<'static, Result<Bytes, Error>> {
         let source = self.clone();
         let reads = stream::iter(cut(range, READ_BYTES)).then(move |range| {
-            let Self { store, name } = source.clone();
+            let Self { store, name, id } = source.clone();
             async move {
                 let (first, bytes) = (range.start, range.end - range.start);
                 let object = store
                     .open_replicated(name, ByteRange::From { first, bytes })
                     .await?
                     .found();
-                let object = object.ok_or(Error::Cut("the version was deleted"))?;
+                let object = object
+                    .filter(|it| it.version.version == id)
+                    .ok_or(Error::Cut("the version was deleted"))?;
                 Ok::<_, Error>(object.read(first, bytes).into_stream())
             }
         });
@@ -152,13 +143,14 @@ fn cut(range: Range<u64>, bytes: u64) -> Vec<Range<u64>> {
 
 /// Brings to the target what `transfer` names of the version as it is now. Of one that is gone there is nothing to bring.
 pub(super) async fn replicate(
-    source: &Source,
+    store: &Arc<Store>,
+    name: ObjectName,
     (target, remote): (TargetId, &Remote),
     transfer: &Transfer,
 ) -> Result<Outcome, Failure> {
-    let key = source.name.key.as_str();
+    let key = name.key.as_str();
     let nothing = ByteRange::From { first: 0, bytes: 0 };
-    let version = match source.store.open_replicated(source.name.clone(), nothing).await? {
+    let version = match store.open_replicated(name.clone(), nothing).await? {
         Lookup::Nothing => return Ok(Outcome::Delivered),
         Lookup::DeleteMarker(_) => return delete(remote, key).await,
         Lookup::Found(object) => object.version,
@@ -172,7 +164,12 @@ pub(super) async fn replicate(
                 headers.push(header("x-amz-server-side-encryption", "aws:kms"));
                 headers.push(header("x-amz-server-side-encryption-aws-kms-key-id", kms_key));
             }
-            return Box::pin(object(source, &version, remote, headers)).await;
+            let source = Source {
+                store: Arc::clone(store),
+                name,
+                id: version.version,
+            };
+            return Box::pin(object(&source, &version, remote, headers)).await;
         }
         // A `null` version has replaced the marker.
         Transfer::DeleteMarker => return Ok(Outcome::Delivered),

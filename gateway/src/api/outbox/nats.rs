@@ -80,10 +80,10 @@ impl Nats {
             (None, Some(token)) => ConnectOptions::with_token(token),
             (None, None) => ConnectOptions::new(),
         };
-        let options = options
-            .name("ullage")
-            .tls_server_name(host)
-            .ignore_discovered_servers();
+        let mut options = options.name("ullage").ignore_discovered_servers();
+        if self.url.scheme() == "tls" {
+            options = options.tls_server_name(host);
+        }
         let client = Box::pin(options.connect(servers)).await.map_err(Failure::of)?;
         Ok(kept.insert(client).clone())
     }

@@ -5,6 +5,7 @@ use super::outbound::{self, PATIENCE};
 use super::remote::Remote;
 use super::{copy, events};
 use crate::api::context::ApiContext;
+use crate::data::get::ObjectName;
 use crate::data::store::Store;
 use crate::error::Error;
 use futures::future::BoxFuture;
@@ -124,8 +125,19 @@ impl Sender {
         Box::pin(async move {
             let message = match (&entry.work, &self.connection) {
                 (Work::Replicate(version, transfer), Connection::S3(remote)) => {
-                    let source = copy::Source::new(&self.store, entry, *version);
-                    return Box::pin(copy::replicate(&source, (self.target, &**remote), transfer)).await;
+                    let name = ObjectName {
+                        bucket: entry.bucket,
+                        key: entry.key.clone(),
+                        version: Some(*version),
+                        request_id: 0,
+                    };
+                    return Box::pin(copy::replicate(
+                        &self.store,
+                        name,
+                        (self.target, &**remote),
+                        transfer,
+                    ))
+                    .await;
                 }
                 (Work::Replicate(..), _) => {
                     return Err(Failure::Permanent("the target takes no replicas".to_owned()));

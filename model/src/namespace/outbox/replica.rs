@@ -7,6 +7,7 @@ use super::{
 };
 use crate::ids::VersionName;
 use crate::namespace::encryption::ObjectEncryption;
+use crate::namespace::grants::{Grantee, Permission};
 use crate::namespace::rows::{BucketRow, Metadata, VersionEntry};
 use crate::namespace::version;
 use crate::step::{Step, Stop};
@@ -109,7 +110,7 @@ pub(super) fn follow<R: Read>(
             if is_replica {
                 Vec::new()
             } else {
-                transfers(&rules, change.key, entry)
+                transfers(&rules, (bucket, change.key), entry)
             }
         }
     };
@@ -119,10 +120,11 @@ pub(super) fn follow<R: Read>(
 /// Where the rules want a version or a delete marker, and how.
 pub(super) fn transfers(
     rules: &[ReplicationRule],
-    key: &str,
+    (bucket, key): (&BucketRow, &str),
     entry: &VersionEntry,
 ) -> Vec<(TargetId, Transfer)> {
     let tags: &[(String, String)] = match entry {
+        VersionEntry::Object(row) if !owner_may_read(bucket, &row.metadata) => return Vec::new(),
         VersionEntry::Object(row) => &row.metadata.tags,
         VersionEntry::DeleteMarker(_) => &[],
     };
@@ -152,6 +154,16 @@ pub(super) fn transfers(
         wanted.push((rule.target, transfer));
     }
     wanted
+}
+
+/// Replication must not show a bucket's owner what another account keeps from it.
+fn owner_may_read(bucket: &BucketRow, metadata: &Metadata) -> bool {
+    let owner = [Grantee::BucketOwner, Grantee::Id(bucket.account().root())];
+    bucket.other_owner(metadata).is_none()
+        || metadata.grants().iter().any(|(grantee, permission)| {
+            (grantee.is_public() || owner.contains(grantee))
+                && matches!(permission, Permission::Read | Permission::FullControl)
+        })
 }
 
 /// Queues transfers, and writes the version with how they stand. One for which there is no room has failed.

@@ -140,7 +140,7 @@ fn look_at<R: Read>(
     mut entry: VersionEntry,
 ) -> Result<(), StoreError> {
     resync.seen = resync.seen.saturating_add(1);
-    let mut wanted = replica::transfers(rules, &resync.key, &entry);
+    let mut wanted = replica::transfers(rules, (bucket, &resync.key), &entry);
     let is_sent_anyway = |target: &TargetId| resync.all || resync.sent_to.contains(target);
     match &mut entry {
         VersionEntry::Object(row) => {

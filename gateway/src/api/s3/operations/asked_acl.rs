@@ -15,7 +15,8 @@ use ullage_model::namespace::grants::{Grant, Grantee, OWNER_GRANT};
 use ullage_model::namespace::identity::{AccountId, AccountName};
 use ullage_model::namespace::rows::{CannedAcl, Metadata, ObjectOwnership};
 
-const NOT_CANNED: &str = "An access control list other than private, public-read, public-read-write and authenticated-read";
+const NOT_CANNED: &str =
+    "An access control list other than private, public-read, public-read-write and authenticated-read";
 
 /// The list that a new object is asked to have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,13 +32,23 @@ impl AskedAcl {
     }
 
     /// Gives the object its owner and its list. What the cluster's root, a service or an anonymous caller stores is the bucket's.
-    pub(super) async fn apply(&self, call: &Call<'_>, caller: &Caller, bucket: &Bucket, metadata: &mut Metadata) -> Result<()> {
+    pub(super) async fn apply(
+        &self,
+        call: &Call<'_>,
+        caller: &Caller,
+        bucket: &Bucket,
+        metadata: &mut Metadata,
+    ) -> Result<()> {
         let stays_with_writer = match bucket.access.ownership {
             ObjectOwnership::ObjectWriter => true,
-            ObjectOwnership::BucketOwnerPreferred => self.0 != Some(RequestAcl::Canned(BUCKET_OWNER_FULL_CONTROL)),
+            ObjectOwnership::BucketOwnerPreferred => {
+                self.0 != Some(RequestAcl::Canned(BUCKET_OWNER_FULL_CONTROL))
+            }
             ObjectOwnership::BucketOwnerEnforced => false,
         };
-        let other_owner = caller.account().filter(|account| *account != bucket.account() && stays_with_writer && !caller.is_root());
+        let other_owner = caller
+            .account()
+            .filter(|account| *account != bucket.account() && stays_with_writer && !caller.is_root());
         let Some(asked) = &self.0 else {
             metadata.set_grants(other_owner, &[OWNER_GRANT]);
             return Ok(());
@@ -66,11 +77,17 @@ pub(super) struct Owners {
 
 impl Owners {
     pub(super) fn of_bucket(creator: UserId) -> Self {
-        Self { own: shown_as(creator), of_bucket: None }
+        Self {
+            own: shown_as(creator),
+            of_bucket: None,
+        }
     }
 
     pub(super) fn of_object(bucket: &Bucket, owner: UserId, other_owner: Option<AccountId>) -> Self {
-        Self { own: shown_as(owner), of_bucket: other_owner.map(|_| shown_as(bucket.creator)) }
+        Self {
+            own: shown_as(owner),
+            of_bucket: other_owner.map(|_| shown_as(bucket.creator)),
+        }
     }
 
     /// The grants that `asked` means.
@@ -86,7 +103,10 @@ impl Owners {
                 resolved.retain(|(grantee, _)| *grantee != Grantee::BucketOwner || self.of_bucket.is_some());
             }
             RequestAcl::Listed { owner: Some(id), .. } if parse_canonical_id(id) != Some(self.own) => {
-                return Err(S3Error::new(ErrorCode::AccessDenied, "The owner of a bucket or object cannot be changed."));
+                return Err(S3Error::new(
+                    ErrorCode::AccessDenied,
+                    "The owner of a bucket or object cannot be changed.",
+                ));
             }
             RequestAcl::Listed { grants, .. } => {
                 for (named, permission) in grants {
@@ -109,7 +129,9 @@ impl Owners {
             },
             NamedGrantee::Email(address) => {
                 let found = call.store.account(AccountName::Email(address.clone())).await;
-                let unknown = || S3Error::from(ErrorCode::UnresolvableGrantByEmailAddress).with("EmailAddress", address);
+                let unknown = || {
+                    S3Error::from(ErrorCode::UnresolvableGrantByEmailAddress).with("EmailAddress", address)
+                };
                 found.map_err(s3_error)?.ok_or_else(unknown)?.account.root()
             }
         };
@@ -128,7 +150,10 @@ async fn by_id(call: &Call<'_>, id: &str) -> Result<UserId> {
     let user = parse_canonical_id(id).ok_or_else(unknown)?;
     let account = AccountId::of(user);
     let is_there = if user == account.root() {
-        call.store.account(AccountName::Id(account)).await.map(|found| found.is_some())
+        call.store
+            .account(AccountName::Id(account))
+            .await
+            .map(|found| found.is_some())
     } else {
         call.store.has_user_id(user).await
     };
@@ -153,9 +178,14 @@ pub(super) fn check(bucket: &Bucket, grants: &[Grant]) -> Result<()> {
 
 /// A bucket's list as its rows keep it. `public-read-write` is written out where that can be done, since as a canned list it
 /// keeps the narrower meaning that it had before format level 6.
-pub(super) async fn of_bucket(call: &Call<'_>, grants: Vec<Grant>) -> Result<(CannedAcl, Option<Vec<Grant>>)> {
+pub(super) async fn of_bucket(
+    call: &Call<'_>,
+    grants: Vec<Grant>,
+) -> Result<(CannedAcl, Option<Vec<Grant>>)> {
     Ok(match CannedAcl::of(&grants) {
-        Some(canned @ CannedAcl::PublicReadWrite) => (canned, call.has_level(FEATURES_LEVEL).await?.then_some(grants)),
+        Some(canned @ CannedAcl::PublicReadWrite) => {
+            (canned, call.has_level(FEATURES_LEVEL).await?.then_some(grants))
+        }
         Some(canned) => (canned, None),
         None => (CannedAcl::Private, Some(grants)),
     })

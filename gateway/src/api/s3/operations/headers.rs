@@ -33,9 +33,7 @@ pub(super) const INTO_OBJECT: &[RefusedHeader] =
     &[always("content-range"), always("x-amz-write-offset-bytes")];
 
 /// Buckets of kinds that there are none of here.
-pub(super) const OTHER_BUCKETS: &[RefusedHeader] = &[
-    unless("x-amz-bucket-namespace", &["global"]),
-];
+pub(super) const OTHER_BUCKETS: &[RefusedHeader] = &[unless("x-amz-bucket-namespace", &["global"])];
 
 /// The end of an upload that was begun at a time.
 pub(super) const CONDITION_OF_ABORT: &[RefusedHeader] = &[always("x-amz-if-match-initiated-time")];

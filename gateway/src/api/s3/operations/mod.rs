@@ -4,8 +4,8 @@
 //! A new operation is a row in its family's file, taken from `not_offered.rs`; a new family is a file and its line in `FAMILIES`.
 
 mod acl;
-mod asked_acl;
 mod append;
+mod asked_acl;
 pub(super) mod attributes;
 mod bucket_documents;
 mod bucket_policy;
