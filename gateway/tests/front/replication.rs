@@ -374,6 +374,7 @@ async fn what_the_owner_of_the_bucket_may_not_read_is_not_replicated() {
 async fn a_version_under_a_kms_key_goes_only_where_a_rule_names_another() {
     let ((near, client), (far, _)) = (encryption::start().await, encryption::start().await);
     for gateway in [&near, &far] {
+        s3(gateway, "PUT", "/first", "").await.expect(200);
         s3(gateway, "PUT", "/first?versioning", VERSIONING)
             .await
             .expect(200);

@@ -5,6 +5,7 @@ import random
 import sys
 
 from boto3.s3.transfer import TransferConfig
+
 from common import client, refused, until
 from targets import add_target, admin
 

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use ullage_model::namespace::FEATURES_LEVEL;
-use ullage_model::namespace::identity::{AccountId, AccountName};
+use ullage_model::namespace::identity::AccountId;
 use ullage_model::namespace::outbox::{
     ConfigurationKind, Endpoint, OutboxCommand, OutboxProblem, Target, TargetRow,
 };
@@ -191,7 +191,10 @@ async fn add(call: &Call, name: &str) -> Result<Target> {
     call.store.outbox().await?;
     let mut row = TargetRow {
         name: name.to_owned(),
-        account: account(call, new.account.as_deref()).await?,
+        account: match &new.account {
+            Some(named) => super::accounts::find(call, named).await?.account,
+            None => AccountId::FIRST,
+        },
         endpoint: new.endpoint()?,
         url: new.url,
         secret: None,
@@ -219,16 +222,6 @@ async fn add(call: &Call, name: &str) -> Result<Target> {
         })
         .await?;
     named(call, name).await
-}
-
-/// The account of this name or number; the first without one.
-async fn account(call: &Call, text: Option<&str>) -> Result<AccountId> {
-    let Some(text) = text else {
-        return Ok(AccountId::FIRST);
-    };
-    let name = AccountId::parse(text).map_or_else(|| AccountName::Name(text.to_owned()), AccountName::Id);
-    let found = call.store.account(name).await?.map(|row| row.account);
-    found.ok_or_else(|| AdminError::not_found(format!("there is no account {text:?}")))
 }
 
 async fn named(call: &Call, name: &str) -> Result<Target> {
