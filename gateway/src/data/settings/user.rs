@@ -23,7 +23,6 @@ pub struct User {
     pub(super) document_bytes: usize,
     /// With the session's tags among its own.
     entity: EntityRow,
-    account_name: String,
     unique_id: String,
     policies: Vec<Arc<Policy>>,
     boundary: Option<Arc<Policy>>,
@@ -47,7 +46,6 @@ impl User {
             token: None,
             document_bytes: 0,
             entity: rights.entity,
-            account_name: rights.account_name,
             policies: Vec::new(),
             boundary: None,
             session: None,
@@ -110,12 +108,6 @@ impl User {
     #[must_use]
     pub fn account(&self) -> AccountId {
         self.entity.account()
-    }
-
-    /// The name of that.
-    #[must_use]
-    pub fn account_name(&self) -> &str {
-        &self.account_name
     }
 
     /// Its `aws:userid`.

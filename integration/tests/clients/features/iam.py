@@ -5,6 +5,7 @@ from typing import Any
 
 import urllib3
 from botocore.config import Config
+
 from common import client, refused
 
 TAGS = [{"Key": "team", "Value": "Küfer + Co"}]

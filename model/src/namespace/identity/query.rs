@@ -120,8 +120,6 @@ pub struct Rights {
     pub user: UserRow,
     /// Its row, without inline policies.
     pub entity: EntityRow,
-    /// Name of its account.
-    pub account_name: String,
     /// Inline and attached, its own and those of its groups.
     pub policies: Vec<PolicyText>,
     /// Its permissions boundary.
@@ -148,7 +146,6 @@ impl Rights {
         Self {
             entity: EntityRow::bare_user(user.user, &user.name),
             user,
-            account_name: ROOT_NAME.to_owned(),
             policies: Vec::new(),
             boundary: None,
             session: Vec::new(),
@@ -228,7 +225,7 @@ fn rights(rows: &impl Read, id: UserId, session: &[PolicyName]) -> Result<Option
     };
     let user =
         entities::actor_key(&entity).map_or(Ok(None), |key| rows.row::<UserRow>(Column::Users, &key))?;
-    let (Some(user), Some(owner)) = (user, accounts::account(rows, &AccountName::Id(account))?) else {
+    let Some(user) = user else {
         return Ok(None);
     };
     let mut inline: Vec<String> = std::mem::take(&mut entity.inline).into_values().collect();
@@ -244,7 +241,6 @@ fn rights(rows: &impl Read, id: UserId, session: &[PolicyName]) -> Result<Option
     Ok(Some(Box::new(Rights {
         user,
         entity,
-        account_name: owner.name,
         policies,
         boundary,
         session,

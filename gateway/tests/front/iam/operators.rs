@@ -1,0 +1,211 @@
+//! Accounts and users of the admin API, and how IAM sees them.
+
+use super::{Answer, FIRST, Gateway, Keys, SECRET, account, allow, policy, start};
+use serde_json::{Value, json};
+use std::ops::ControlFlow;
+use ullage_model::namespace::query;
+use ullage_model::store::{Column, Direction, KeyRange, Read as _};
+use ullage_model::wire::metad::{Answer as Told, Query};
+
+/// A request of the admin API whose document has a key pair.
+async fn with_key(
+    gateway: &Gateway,
+    (method, path): (&str, &str),
+    access_key: &str,
+    mut body: Value,
+) -> Answer {
+    body["access_key"] = access_key.into();
+    body["secret_key"] = SECRET.into();
+    gateway
+        .admin_client()
+        .send(method, path, &[], body.to_string().as_bytes())
+        .await
+}
+
+const ACCOUNTS: (&str, &str) = ("POST", "/v1/accounts");
+const USERS: (&str, &str) = ("POST", "/v1/users");
+
+#[tokio::test(flavor = "multi_thread")]
+async fn accounts_have_names_keys_and_users_of_their_own() {
+    let (gateway, root) = start().await;
+    let made = with_key(
+        &gateway,
+        ACCOUNTS,
+        "acme",
+        json!({"name": "acme", "email": "a@example.com"}),
+    )
+    .await;
+    assert_eq!(made.expect(200).json()["account"], "000000000001");
+    for (key, body, status) in [
+        ("new", json!({"name": "ACME"}), 409),
+        ("new", json!({"name": "root"}), 409),
+        ("new", json!({"name": "b", "email": "A@example.com"}), 409),
+        ("acme", json!({"name": "b"}), 409),
+        (crate::ACCESS_KEY, json!({"name": "b"}), 409),
+        ("new", json!({"name": "000000000007"}), 400),
+        ("new", json!({"name": "b", "email": "b"}), 400),
+    ] {
+        with_key(&gateway, ACCOUNTS, key, body).await.expect(status);
+    }
+    let acme = Keys::new(&gateway, "acme", SECRET);
+    root.does("CreateUser UserName=ann").await;
+    with_key(
+        &gateway,
+        USERS,
+        "ann",
+        json!({"name": "ann", "account": "acme", "policy": "readwrite"}),
+    )
+    .await
+    .expect(200);
+    assert_eq!(
+        acme.does("ListUsers").await.elements("Arn"),
+        ["arn:aws:iam::000000000001:user/ann"]
+    );
+    assert_eq!(
+        root.does("ListUsers").await.elements("Arn"),
+        [format!("{FIRST}:user/ann")]
+    );
+    root.fails("CreateAccessKey UserName=000000000001/ann", "NoSuchEntity")
+        .await;
+    acme.fails("CreateAccessKey UserName=root", "NoSuchEntity").await;
+    root.does(&format!(
+        "CreatePolicy PolicyName=p PolicyDocument={}",
+        policy(&[allow("*", "*")])
+    ))
+    .await;
+    for action in ["GetPolicy", "DeletePolicy", "AttachUserPolicy UserName=ann"] {
+        acme.fails(&format!("{action} PolicyArn={FIRST}:policy/p"), "NoSuchEntity")
+            .await;
+    }
+    let ann = Keys::new(&gateway, "ann", SECRET);
+    assert_eq!(
+        (ann.put("/attic").await, ann.put("/cellar/key").await),
+        (200, 403)
+    );
+    acme.at(gateway.admin)
+        .send("ullage", "GET", "/v1/users", "")
+        .await
+        .expect(403);
+
+    let (second, session) = (
+        acme.gets("CreateAccessKey").await,
+        acme.gets("GetSessionToken").await,
+    );
+    with_key(
+        &gateway,
+        ("PUT", "/v1/accounts/key"),
+        "fresh",
+        json!({"account": "000000000001"}),
+    )
+    .await
+    .expect(200);
+    for lost in [acme, second, session] {
+        assert_eq!(lost.put("/attic/key").await, 403);
+    }
+    assert_eq!(Keys::new(&gateway, "fresh", SECRET).put("/attic/key").await, 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_account_without_buckets_goes_with_all_that_is_in_it() {
+    let (gateway, _) = start().await;
+    let (number, s3) = account(&gateway, "acme").await;
+    let acme = Keys::new(&gateway, "acme", SECRET);
+    let ann = acme.user("ann", &[allow("s3:*", "*")]).await;
+    // More than one command deletes.
+    for group in 0..130 {
+        acme.does(&format!("CreateGroup GroupName=g{group}")).await;
+    }
+    acme.does("AddUserToGroup GroupName=g99 UserName=ann").await;
+    acme.does("UpdateUser UserName=ann NewUserName=anna").await;
+    acme.role(
+        "r",
+        json!({"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"AWS": "*"}}),
+    )
+    .await;
+    assert_eq!(ann.put("/attic").await, 200);
+    let admin = gateway.admin_client();
+    admin
+        .send("DELETE", "/v1/accounts?account=root", &[], b"")
+        .await
+        .expect(400);
+    let delete = || admin.send("DELETE", "/v1/accounts?account=acme", &[], b"");
+    delete().await.expect(409);
+    s3.send("DELETE", "/attic", &[], b"").await.expect(204);
+    delete().await.expect(200);
+    delete().await.expect(404);
+    assert_eq!(ann.put("/attic").await, 403);
+    let mut left = Vec::new();
+    let scanned = gateway.metad.read(|rows| {
+        rows.scan(
+            Column::Users,
+            &KeyRange::all(),
+            Direction::Forward,
+            &mut |key, _| {
+                left.push(key.to_vec());
+                ControlFlow::Continue(())
+            },
+        )
+    });
+    scanned.expect("rows");
+    assert_eq!(left, [b"Ic"], "only the last number");
+    assert_ne!(account(&gateway, "acme").await.0, number);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_user_of_before_the_upgrade_keeps_its_rights_and_gains_none() {
+    let gateway = Gateway::start().await;
+    let everything = json!({"Version": "2012-10-17", "Statement": [allow("*", "*")]});
+    with_key(
+        &gateway,
+        USERS,
+        "old",
+        json!({"name": "Jo Doe", "policy": everything}),
+    )
+    .await
+    .expect(200);
+    let (root, old) = (Keys::root(&gateway), Keys::new(&gateway, "old", SECRET));
+    assert_eq!(
+        old.does("GetCallerIdentity").await.elements("Arn"),
+        [format!("{FIRST}:user/Jo Doe")]
+    );
+    root.fails("ListUsers", "NotImplemented").await;
+    root.fails("GetSessionToken", "NotImplemented").await;
+    with_key(&gateway, ACCOUNTS, "acme", json!({"name": "acme"}))
+        .await
+        .expect(409);
+
+    crate::upgraded::finalize(&gateway.metad);
+    old.fails("CreateUser UserName=eve", "AccessDenied").await;
+    assert_eq!(root.does("ListUsers").await.elements("UserName"), ["Jo Doe"]);
+    assert_eq!(
+        root.does("ListUserPolicies UserName=Jo+Doe")
+            .await
+            .elements("member"),
+        ["ullage-user-policy"]
+    );
+    let earlier_release_gets_secret = || {
+        let told = gateway
+            .metad
+            .read(|rows| query::answer(rows, &Query::AccessKey("old".to_owned())));
+        matches!(told, Ok(Told::AccessKey(Some((key, _)))) if !key.sealed_secret.bytes.is_empty())
+    };
+    assert!(earlier_release_gets_secret());
+    let new = root.gets("CreateAccessKey UserName=Jo+Doe").await;
+    assert!(!earlier_release_gets_secret());
+    assert_eq!((old.put("/attic").await, new.put("/attic/key").await), (200, 200));
+    let keys = async || {
+        root.does("ListAccessKeys UserName=Jo+Doe")
+            .await
+            .elements("AccessKeyId")
+    };
+    assert_eq!(keys().await, [new.access.as_str(), "old"]);
+    gateway
+        .admin_client()
+        .send("DELETE", "/v1/keys/old", &[], b"")
+        .await
+        .expect(200);
+    assert_eq!(keys().await, [new.access.as_str()]);
+    root.does("DeleteUserPolicy UserName=Jo+Doe PolicyName=ullage-user-policy")
+        .await;
+    assert_eq!(new.put("/attic/key").await, 403);
+}

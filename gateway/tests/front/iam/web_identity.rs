@@ -1,0 +1,167 @@
+//! ID tokens of an issuer on loopback.
+
+use super::{Answer, FIRST, Gateway, Keys, form, provided};
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
+use jsonwebtoken::jwk::Jwk;
+use jsonwebtoken::{Algorithm, EncodingKey, Header, encode, get_current_timestamp};
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+
+struct Issuer {
+    url: String,
+    key: EncodingKey,
+    requests: Arc<AtomicUsize>,
+}
+
+impl Issuer {
+    /// Below `/moved` it redirects to `other`, and below `/split` it says that its keys are there.
+    async fn start(other: &str) -> Self {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0")
+            .await
+            .expect("a socket");
+        let url = format!("http://{}", listener.local_addr().expect("an address"));
+        let pair = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).expect("a key");
+        let key = EncodingKey::from_ec_der(pair.to_pkcs8v1().expect("its bytes").as_ref());
+        let mut public = Jwk::from_encoding_key(&key, Algorithm::ES256).expect("a public key");
+        public.common.key_id = Some("one".to_owned());
+        let symmetric = json!({"kty": "oct", "kid": "one", "k": "A".repeat(64)});
+        let requests = Arc::new(AtomicUsize::new(0));
+        let (own, other, counted) = (url.clone(), other.to_owned(), Arc::clone(&requests));
+        let answer = move |path: &str| {
+            counted.fetch_add(1, Ordering::Relaxed);
+            let document = match path.strip_suffix("/.well-known/openid-configuration") {
+                Some("/moved") => return format!("HTTP/1.0 307 Elsewhere\r\nlocation: {other}\r\n\r\n"),
+                Some("/split") => json!({"issuer": format!("{own}/split"), "jwks_uri": other}),
+                Some(_) => json!({"issuer": own, "jwks_uri": format!("{own}/keys")}),
+                None => json!({"keys": [{"kty": "unheard of"}, symmetric, public]}),
+            };
+            format!("HTTP/1.0 200 OK\r\n\r\n{document}")
+        };
+        tokio::spawn(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                let mut lines = BufReader::new(&mut stream).lines();
+                let first = lines
+                    .next_line()
+                    .await
+                    .expect("a request")
+                    .expect("its first line");
+                while lines
+                    .next_line()
+                    .await
+                    .expect("a head")
+                    .is_some_and(|line| !line.is_empty())
+                {}
+                let text = answer(first.split(' ').nth(1).expect("a path"));
+                stream.write_all(text.as_bytes()).await.expect("an answer");
+            }
+        });
+        Self { url, key, requests }
+    }
+
+    fn claims(&self) -> Value {
+        json!({"iss": self.url, "sub": "job", "aud": ["other", "store"], "exp": get_current_timestamp() + 3600})
+    }
+
+    fn token_with(&self, claim: &str, value: Value) -> String {
+        let mut claims = self.claims();
+        claims[claim] = value;
+        sign(Algorithm::ES256, &self.key, &claims)
+    }
+}
+
+fn sign(algorithm: Algorithm, key: &EncodingKey, claims: &Value) -> String {
+    let mut header = Header::new(algorithm);
+    header.kid = Some("one".to_owned());
+    encode(&header, claims, key).expect("a token")
+}
+
+async fn present(gateway: &Gateway, token: &str) -> Answer {
+    let request = format!(
+        "AssumeRoleWithWebIdentity RoleArn={FIRST}:role/r RoleSessionName=ci WebIdentityToken={token}"
+    );
+    gateway
+        .client()
+        .unsigned("GET", &format!("/?{}", form(&request)))
+        .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_id_token_counts_if_operator_account_and_role_all_agree() {
+    let unlisted = Issuer::start("").await;
+    let issuer = Issuer::start(&unlisted.url).await;
+    let listed = ["/", "/moved", "/split"].map(|path| format!("{}{path}", issuer.url));
+    let gateway = Gateway::start_set(|settings| settings.oidc_issuers = listed.to_vec()).await;
+    crate::upgraded::finalize(&gateway.metad);
+    let root = Keys::root(&gateway);
+    let name = issuer.url.trim_start_matches("http://");
+    let trust = json!({
+        "Effect": "Allow", "Action": "sts:AssumeRoleWithWebIdentity",
+        "Principal": {"Federated": format!("{FIRST}:oidc-provider/{name}")},
+    });
+    root.role(
+        "r",
+        provided(
+            trust,
+            json!({format!("{name}:sub"): "job", format!("{name}:aud"): "store"}),
+        ),
+    )
+    .await;
+    let good = issuer.token_with("email", json!("job@example.com"));
+    present(&gateway, &good)
+        .await
+        .expect_error(400, "InvalidIdentityToken");
+    for url in [&issuer.url, &unlisted.url] {
+        root.does(&format!(
+            "CreateOpenIDConnectProvider Url={url} ClientIDList.member.1=store"
+        ))
+        .await;
+    }
+    let answer = present(&gateway, &format!("{good}%0A")).await.expect(200);
+    assert_eq!(answer.elements("SubjectFromWebIdentityToken"), ["job"]);
+    assert_eq!(Keys::answered(gateway.s3, &answer).put("/cellar").await, 200);
+    assert_eq!(
+        issuer.requests.load(Ordering::Relaxed),
+        2,
+        "keys are fetched once"
+    );
+
+    let (now, invalid) = (get_current_timestamp(), "InvalidIdentityToken");
+    let published = EncodingKey::from_secret(&[0; 48]).expect("a key");
+    let tags = json!({"principal_tags": {"team": ["red"]}});
+    for (token, status, code) in [
+        (issuer.token_with("sub", json!("another")), 403, "AccessDenied"),
+        (
+            issuer.token_with("https://aws.amazon.com/tags", tags),
+            403,
+            "AccessDenied",
+        ),
+        (issuer.token_with("aud", json!("other")), 400, invalid),
+        (
+            issuer.token_with("exp", json!(now - 60)),
+            400,
+            "ExpiredTokenException",
+        ),
+        (issuer.token_with("exp", Value::Null), 400, invalid),
+        (issuer.token_with("nbf", json!(now + 3000)), 400, invalid),
+        (unlisted.token_with("iss", json!(issuer.url)), 400, invalid),
+        (unlisted.token_with("iss", json!(unlisted.url)), 400, invalid),
+        (
+            unlisted.token_with("iss", json!(listed[1])),
+            400,
+            "IDPCommunicationError",
+        ),
+        (
+            unlisted.token_with("iss", json!(listed[2])),
+            400,
+            "IDPCommunicationError",
+        ),
+        (sign(Algorithm::HS256, &published, &issuer.claims()), 400, invalid),
+        (good.trim_end_matches(|it| it != '.').to_owned(), 400, invalid),
+        ("no-token".to_owned(), 400, invalid),
+    ] {
+        present(&gateway, &token).await.expect_error(status, code);
+    }
+    assert_eq!(unlisted.requests.load(Ordering::Relaxed), 0);
+}
