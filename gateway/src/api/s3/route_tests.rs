@@ -56,6 +56,7 @@ const OFFERED: &str = "ListBuckets CreateBucket HeadBucket DeleteBucket GetBucke
     GetBucketIntelligentTieringConfiguration GetBucketInventoryConfiguration GetBucketMetricsConfiguration \
     ListBucketAnalyticsConfigurations ListBucketIntelligentTieringConfigurations \
     ListBucketInventoryConfigurations ListBucketMetricsConfigurations GetObjectLegalHold GetObjectRetention \
+    PutBucketNotificationConfiguration PutBucketReplication \
     DeleteBucketEncryption DeleteBucketLifecycle DeleteBucketReplication DeleteBucketWebsite";
 
 /// What other stores do not have, and what is offered of S3 Control.
