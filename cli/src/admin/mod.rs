@@ -10,6 +10,7 @@ mod client;
 pub(crate) mod credentials;
 mod csv;
 mod doctor;
+mod encryption;
 mod http;
 mod interrupt;
 mod members;
@@ -143,6 +144,12 @@ enum Command {
     /// Access keys.
     #[command(subcommand)]
     Key(KeyCommand),
+    /// Keys for SSE-KMS.
+    #[command(subcommand)]
+    Kms(encryption::KmsCommand),
+    /// The key-encryption key, and its rotation.
+    #[command(subcommand)]
+    Kek(encryption::KekCommand),
     /// Buckets: what they hold and what they may hold.
     #[command(subcommand)]
     Bucket(BucketCommand),
@@ -350,6 +357,9 @@ fn shown(options: &Options, answer: &Value) -> anyhow::Result<()> {
     if let Command::Apply(_) = &options.command {
         print::print(&format!("{}\n", apply::summary(answer)))?;
     }
+    if let Command::Kek(_) = &options.command {
+        print::print(&format!("{}\n\n", encryption::kek_summary(answer)))?;
+    }
     if let Command::Upgrade(_) = &options.command {
         print::print(&format!("{}\n", upgrade::summary(answer)))?;
     }
@@ -421,6 +431,8 @@ async fn ask(client: &Client, command: &Command, as_json: bool) -> anyhow::Resul
         Command::Path { .. } => client.get("/v1/paths", &[]).await,
         Command::Settlement(options) => settlement::ask(client, options).await,
         Command::Metad(command) => members::metad(client, command).await,
+        Command::Kms(command) => encryption::kms(client, command).await,
+        Command::Kek(command) => encryption::kek(client, command).await,
         Command::Upgrade(command) => upgrade::ask(client, command).await,
         Command::Invite(InviteCommand::Vendor(invitation)) => members::invite(client, invitation).await,
         Command::Account(command) => accounts::ask(client, command).await,

@@ -4,6 +4,7 @@ use super::accounts;
 use super::apply;
 use super::buckets::BucketCommand;
 use super::classes;
+use super::encryption;
 use super::print::Table;
 use super::reserve;
 use super::settlement;
@@ -159,6 +160,8 @@ pub(super) fn table(command: &Command, answer: &Value) -> Table {
                 ("SILENT ms", "/silent_ms"),
             ],
         ),
+        Command::Kms(_) => encryption::kms_table(answer),
+        Command::Kek(_) => encryption::kek_table(answer),
         Command::Upgrade(_) => Table::rows(
             answer.get("members").unwrap_or(&Value::Null),
             &[

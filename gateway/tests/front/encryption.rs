@@ -550,3 +550,40 @@ async fn a_proof_has_data_keys_unless_they_are_a_customers() {
         assert!(!proof.proved.receipts.is_empty() && proof.proved.missing.is_empty());
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_account_has_keys_of_its_own() {
+    let (gateway, _) = start().await;
+    let admin = gateway.admin_client();
+    let post = async |path, body: Value| admin.send("POST", path, &[], body.to_string().as_bytes()).await;
+    let create = json!({"action": "create", "key": "payroll", "account": "acme"});
+    post("/v1/kms", create.clone()).await.expect(404);
+    post(
+        "/v1/accounts",
+        json!({"name": "acme", "access_key": "acme", "secret_key": "long enough"}),
+    )
+    .await
+    .expect(200);
+    send_as(&gateway, "acme", "PUT", "/attic", &[], "")
+        .await
+        .expect(200);
+    let put = async |name: &str| {
+        send_as(
+            &gateway,
+            "acme",
+            "PUT",
+            "/attic/k",
+            &[PAYROLL[0], (KEY_ID, name)],
+            "",
+        )
+        .await
+    };
+    let foreign = kms(&gateway, "enable", "payroll").await.json();
+    for name in ["alias", "id", "arn"] {
+        put(foreign[name].as_str().unwrap())
+            .await
+            .expect_error(400, "KMS.NotFoundException");
+    }
+    let own = post("/v1/kms", create).await.expect(200).json();
+    assert_eq!(put("alias/payroll").await.header(KEY_ID), own["arn"].as_str());
+}

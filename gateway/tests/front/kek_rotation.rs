@@ -83,6 +83,14 @@ async fn check_reads(gateway: &Gateway) {
 async fn the_kek_changes_when_all_hold_the_new_one_and_the_old_one_is_needed_no_more() {
     let (first, client) = start().await;
     user(&first, "reader", json!("readonly")).await;
+    // No bucket names it, so nothing is sent.
+    let target =
+        json!({"kind": "webhook", "url": format!("http://{}/", first.s3), "secret": "sesame"}).to_string();
+    first
+        .admin_client()
+        .send("PUT", "/v1/targets/hook", &[], target.as_bytes())
+        .await
+        .expect(200);
     // More than one page.
     for key in 0..300 {
         client

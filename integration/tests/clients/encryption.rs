@@ -1,1 +1,51 @@
-//! Encryption.
+//! Encryption and forms with boto3, and keys with `ullage admin`.
+
+use crate::sdks::run_program;
+use crate::{Work, script};
+use ullage_integration::admin_json::Admin;
+use ullage_integration::clients::Client;
+use ullage_integration::daemon::ready_deadline;
+use ullage_integration::layout;
+use ullage_integration::standalone::Standalone;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn forms_take_every_field_and_condition() -> anyhow::Result<()> {
+    run_program(
+        "forms_take_every_field_and_condition",
+        "python",
+        &["features/forms.py"],
+    )
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_boto3_encrypted_outlives_the_kek() -> anyhow::Result<()> {
+    let mut store = Standalone::start_default().await?;
+    let Some(python) = Client::of("what_boto3_encrypted_outlives_the_kek", "python", &store)? else {
+        return Ok(());
+    };
+    let (work, admin) = (Work::new()?, Admin::of(&store)?);
+    let program = script("features/encryption.py").to_string_lossy().into_owned();
+    admin.run(&["kms", "create", "payroll"])?;
+    assert_eq!(work.run(&python, &[&program, "write"])?.trim(), "all well");
+    admin.run(&["kms", "rotate", "payroll"])?;
+
+    let file = layout::kek(store.data());
+    let (old, new) = (std::fs::read_to_string(&file)?, "5a".repeat(32));
+    store.stop().await?;
+    std::fs::write(&file, format!("{old}{new}"))?;
+    store.restart().await?;
+    admin.run(&["kek", "rotate"])?;
+
+    store.stop().await?;
+    std::fs::write(&file, old)?;
+    store.spawn()?;
+    assert!(
+        !store.wait_exit(ready_deadline()).await?.success(),
+        "the old key is refused"
+    );
+    std::fs::write(&file, new)?;
+    store.restart().await?;
+    assert_eq!(work.run(&python, &[&program, "read"])?.trim(), "all well");
+    Ok(())
+}

@@ -5,6 +5,7 @@ mod accounts;
 mod backups;
 mod classes;
 mod documents;
+mod encryption;
 mod fat;
 mod proof;
 mod reservations;
@@ -72,6 +73,10 @@ impl AdminApi {
             Route::NoteBackup => json(&backups::note(call).await?),
             Route::EndQuarantine => json(&backups::end_quarantine(call).await?),
             Route::Backup => Err(AdminError::not_found("a backup is no document")),
+            Route::KmsKeys => json(&encryption::keys(call, &self.shared.region).await?),
+            Route::ChangeKmsKey => json(&encryption::change_key(call, &self.shared.region).await?),
+            Route::Kek => json(&encryption::kek(call).await?),
+            Route::RotateKek => json(&encryption::rotate_kek(call).await?),
             Route::Upgrade => json(&upgrade::status(call).await?),
             Route::FinalizeUpgrade => json(&upgrade::finalize(call).await?),
             Route::LocalFat(vendor) => json(&fat::local_fat(call, local_fats, vendor).await?),
