@@ -5,8 +5,8 @@ use crate::{Work, script};
 use ullage_integration::admin_json::Admin;
 use ullage_integration::clients::Client;
 use ullage_integration::daemon::ready_deadline;
-use ullage_integration::layout;
 use ullage_integration::standalone::Standalone;
+use ullage_integration::{layout, settle};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn forms_take_every_field_and_condition() -> anyhow::Result<()> {
@@ -26,6 +26,7 @@ async fn what_boto3_encrypted_outlives_the_kek() -> anyhow::Result<()> {
     };
     let (work, admin) = (Work::new()?, Admin::of(&store)?);
     let program = script("features/encryption.py").to_string_lossy().into_owned();
+    settle::until(ready_deadline(), async || admin.run(&["kms", "list"])).await?;
     admin.run(&["kms", "create", "payroll"])?;
     assert_eq!(work.run(&python, &[&program, "write"])?.trim(), "all well");
     admin.run(&["kms", "rotate", "payroll"])?;
@@ -35,7 +36,8 @@ async fn what_boto3_encrypted_outlives_the_kek() -> anyhow::Result<()> {
     store.stop().await?;
     std::fs::write(&file, format!("{old}{new}"))?;
     store.restart().await?;
-    admin.run(&["kek", "rotate"])?;
+    // Refused until the gateway has told of its new key.
+    settle::until(ready_deadline(), async || admin.run(&["kek", "rotate"])).await?;
 
     store.stop().await?;
     std::fs::write(&file, old)?;

@@ -266,6 +266,7 @@ fn refused(status: StatusCode, text: &str) -> Refused {
         // A HEAD is answered without a document.
         StatusCode::NOT_FOUND => "NoSuchKey".to_owned(),
         StatusCode::FORBIDDEN => "AccessDenied".to_owned(),
+        StatusCode::BAD_REQUEST => "BadRequest".to_owned(),
         _ => String::new(),
     });
     let message = element(text, "Message").unwrap_or_else(|| match status {
@@ -273,6 +274,11 @@ fn refused(status: StatusCode, text: &str) -> Refused {
         StatusCode::FORBIDDEN => {
             "these keys are refused, or may not both read and delete the object (GetObject and DeleteObject, or \
              GetObjectVersion and DeleteObjectVersion where old versions are kept)"
+                .to_owned()
+        }
+        StatusCode::BAD_REQUEST => {
+            "the store refuses: check --version and --region. An object with a customer's key (SSE-C) needs an S3 client \
+             that sends the key"
                 .to_owned()
         }
         _ => "the store refuses".to_owned(),

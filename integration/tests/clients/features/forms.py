@@ -10,6 +10,7 @@ from typing import Any
 import boto3
 import urllib3
 from botocore.config import Config
+
 from common import client
 
 BUCKET = "posted"
