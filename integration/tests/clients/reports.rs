@@ -1,1 +1,39 @@
-//! Reports.
+//! Access logs and inventories, set with boto3 and read with pyarrow.
+
+use ullage_integration::clients::Client;
+use ullage_integration::standalone::{Options, Standalone};
+
+use crate::script;
+
+/// Runs a Python program against a store of its own, which is started with these flags.
+pub async fn run_with_settings(
+    test: &str,
+    flags: &[&str],
+    program: &str,
+    arguments: &[&str],
+) -> anyhow::Result<()> {
+    let options = Options {
+        arguments: flags.iter().copied().map(str::to_owned).collect(),
+        ..Options::single()
+    };
+    let store = Standalone::start(options).await?;
+    let Some(python) = Client::of(test, "python", &store)? else {
+        return Ok(());
+    };
+    let (work, program) = (tempfile::tempdir()?, script(program));
+    let printed = python.run(work.path(), &[&[&*program.to_string_lossy()], arguments].concat())?;
+    assert_eq!(printed.lines().last(), Some("all well"), "{printed}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn boto3_sets_logs_and_inventories_and_pyarrow_reads_them() -> anyhow::Result<()> {
+    let test = "boto3_sets_logs_and_inventories_and_pyarrow_reads_them";
+    run_with_settings(
+        test,
+        &["--access-log-interval-s", "1"],
+        "features/reports.py",
+        &[],
+    )
+    .await
+}

@@ -16,6 +16,7 @@ use ullage_model::limits::SESSION_MS;
 use ullage_model::namespace;
 use ullage_model::namespace::grants::GrantsCommand;
 use ullage_model::namespace::lifecycle::LifecycleCommand;
+use ullage_model::namespace::reports::ReportsCommand;
 use ullage_model::rejection::Rejection;
 use ullage_model::wire::metad::{
     MetadError, OpenSessionReply, OpenSessionRequest, Query, QueryManyReply, QueryManyRequest, QueryReply,
@@ -379,6 +380,7 @@ fn adds_data(command: &SessionCommand) -> bool {
     match command {
         SessionCommand::Outbox(command) => command.adds_data(adds_data),
         SessionCommand::Grants(it) => matches!(**it, GrantsCommand::CreateBucket(_)),
+        SessionCommand::Reports(it) => matches!(&**it, ReportsCommand::Set(set) if set.document.is_some()),
         SessionCommand::Lifecycle(it) => matches!(**it, LifecycleCommand::Configure { rules: Some(_), .. }),
         SessionCommand::Allocate { .. }
         | SessionCommand::AllocateReserved { .. }
@@ -420,7 +422,6 @@ fn adds_data(command: &SessionCommand) -> bool {
         | SessionCommand::Lock(_)
         | SessionCommand::Identity(_)
         | SessionCommand::Encryption(_)
-        | SessionCommand::Reports(_)
         | SessionCommand::DeleteAccessKey { .. }
         | SessionCommand::SetBucketDocument { document: None, .. } => false,
     }

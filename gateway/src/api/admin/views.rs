@@ -2,6 +2,7 @@
 
 use super::handlers::targets::OutboxStatus;
 use super::upkeep::Upkeep;
+use crate::api::reports::inventory::status::InventoryStatus;
 use crate::cluster::paths::PathView;
 use serde::Serialize;
 use ullage_model::cluster_time::ClusterTime;
@@ -57,6 +58,8 @@ pub(super) struct Status {
     leases: u64,
     erase_backlog: u64,
     release_queue: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) inventories: Option<InventoryStatus>,
     /// Absent if no bucket ever had lifecycle rules.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) lifecycle: Option<LifecycleStatus>,
@@ -82,6 +85,7 @@ impl Status {
             leases: reply.leases,
             erase_backlog: reply.erase_backlog,
             release_queue: reply.release_backlog,
+            inventories: None,
             lifecycle: None,
             outbox: None,
             room,

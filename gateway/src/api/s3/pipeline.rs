@@ -4,6 +4,7 @@
 use crate::api::context::{Api, ApiContext};
 use crate::api::iam;
 use crate::api::metrics::{ServerMetrics, Unfinished};
+use crate::api::reports::access_log::trail::{self, Answered};
 use crate::api::s3::call::authorize::{Caller, RequestFacts};
 use crate::api::s3::call::level::KnownLevel;
 use crate::api::s3::call::{Answer, Call};
@@ -12,7 +13,10 @@ use crate::api::s3::io::answer_body::AnswerBody;
 use crate::api::s3::io::late::{LateBody, Progress, in_time};
 use crate::api::s3::io::request_body::{Afterwards, RequestBody, anonymous_memory, document_memory};
 use crate::api::s3::operations::operation::Work;
+use crate::api::s3::operations::own_request::Origin;
+use crate::api::s3::operations::website_visits;
 use crate::api::s3::refusal::Refusal;
+use crate::api::s3::website::error_page;
 use crate::api::s3::{
     self, Authenticated, Credential, Head, Operation, Realm, Reply, RequestIds, S3Error, operations,
 };
@@ -106,6 +110,17 @@ impl S3Api {
             )
             .because(Refusal::NotReady));
         };
+        if self.shared.websites.is_host_of(parts) {
+            let origin = Origin {
+                shared: &self.shared,
+                store,
+                level: &self.level,
+                peer,
+                request_id,
+                progress,
+            };
+            return Box::pin(website_visits::serve(origin, parts)).await;
+        }
         let head = Head::parse(parts, &self.shared.endpoint)?;
         if iam::is_asked(&head) {
             progress.asks(iam::OPERATION);
@@ -190,7 +205,9 @@ impl S3Api {
                 &self.documents
             },
         };
-        operations::perform(&call, body, &*request.typed).await
+        let answer = operations::perform(&call, body, &*request.typed).await;
+        trail::note_call(&call);
+        answer
     }
 
     async fn add_cors_headers(&self, parts: &Parts, response: &mut Response<AnswerBody>) {
@@ -199,7 +216,12 @@ impl S3Api {
             && parts.method != Method::OPTIONS
         {
             let headers = response.headers_mut();
-            operations::add_cors_headers(store, &self.shared.endpoint, parts, headers).await;
+            let endpoint = if self.shared.websites.is_host_of(parts) {
+                &self.shared.websites
+            } else {
+                &self.shared.endpoint
+            };
+            operations::add_cors_headers(store, endpoint, parts, headers).await;
         }
     }
 
@@ -253,6 +275,7 @@ impl S3Api {
         progress: &Progress,
     ) -> Answer {
         let ids = self.ids(request_id);
+        let started = self.shared.clock.monotonic();
         let span = debug_span!("s3", request_id = %ids.request_id, operation = field::Empty);
         let performed = self.perform(parts, body, (request_id, peer), progress);
         let performed = AssertUnwindSafe(performed.instrument(span)).catch_unwind().await;
@@ -260,15 +283,30 @@ impl S3Api {
             error!(request_id = %ids.request_id, "a request panicked");
             Err(ErrorCode::InternalError.into())
         });
-        answer.unwrap_or_else(|error| {
+        let answered = Answered {
+            shared: &self.shared,
+            parts,
+            peer,
+            ids: &ids,
+            progress,
+            started,
+            error: answer.as_ref().err().map(S3Error::code),
+        };
+        let mut answer = answer.unwrap_or_else(|error| {
             self.metrics.refused(&error);
             if error.code() == ErrorCode::InternalError {
                 // What failed was logged where it was seen; this says whose request it was.
                 let operation = progress.asked().unwrap_or_default();
                 error!(request_id = %ids.request_id, operation, "answered InternalError");
             }
-            Answer::Whole(Reply::error(&error, parts.uri.path(), &ids))
-        })
+            Answer::Whole(if self.shared.websites.is_host_of(parts) {
+                error_page(&error, &ids)
+            } else {
+                Reply::error(&error, parts.uri.path(), &ids)
+            })
+        });
+        answered.close(&mut answer);
+        answer
     }
 
     /// The body that follows a head which was sent before the outcome was known.

@@ -1,5 +1,19 @@
-//! Access logs and inventories.
+//! Configurations that a bucket has by id, and the schedule of its inventories. What a configuration says is the gateways'
+//! matter; which gateway makes a report, and when the next one is due, is decided here.
 
+mod configurations;
+mod page;
+mod schedule;
+
+pub(crate) use configurations::forget_bucket;
+pub use configurations::{
+    CONFIGURATION_BYTES_MAX, CONFIGURATIONS_MAX, ConfigurationKind, ConfigurationRow, ID_BYTES_MAX,
+    SetConfiguration,
+};
+pub use page::{Cursor, InventoryEntry, InventoryPage, PageRequest};
+pub use schedule::{Backlog, Claim, FAILURE_BYTES_MAX, Frequency, InventoryName, Run, Schedule};
+
+use crate::cluster_time::WallTime;
 use crate::command::Reply;
 use crate::ids::{BucketId, SessionId};
 use crate::step::{Step, Stop};
@@ -8,37 +22,119 @@ use serde::{Deserialize, Serialize};
 
 /// Changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ReportsCommand {}
+pub enum ReportsCommand {
+    /// Sets a configuration. Answers `Reply::Done`.
+    Set(SetConfiguration),
+    /// Takes on an inventory that is due, for as long as the session lives. Answers [`ReportsReply::Claimed`].
+    Claim {
+        /// Which.
+        inventory: InventoryName,
+        /// The gateway's time.
+        now: WallTime,
+    },
+    /// Ends a run and schedules the next. Answers `Reply::Done`, also for a run that has lost its claim.
+    Finish {
+        /// Which.
+        run: Run,
+        /// Why no report was delivered: at most [`FAILURE_BYTES_MAX`].
+        failure: Option<String>,
+        /// The gateway's time.
+        now: WallTime,
+    },
+}
 
 /// What changes answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ReportsReply {}
+pub enum ReportsReply {
+    /// The inventory is this session's to make.
+    Claimed {
+        /// Names the claim.
+        run: Run,
+        /// Name of the bucket to be listed.
+        bucket: String,
+        /// The configuration.
+        document: String,
+    },
+}
 
 /// Why a change was refused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum ReportsProblem {}
+pub enum ReportsProblem {
+    /// What was to be deleted is not there.
+    #[error("The specified configuration does not exist.")]
+    NoSuchConfiguration,
+    /// The bucket has [`CONFIGURATIONS_MAX`].
+    #[error(
+        "The bucket has {CONFIGURATIONS_MAX} configurations by id, as many as it can have. Delete one first."
+    )]
+    TooManyConfigurations,
+    /// The inventory is gone, not due, or another live session's.
+    #[error("The inventory is not due.")]
+    NotDue,
+}
 
 /// Questions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ReportsQuery {}
+pub enum ReportsQuery {
+    /// Configurations of a kind in the order of their ids.
+    Configurations {
+        /// Whose.
+        bucket: BucketId,
+        /// Which kind.
+        kind: ConfigurationKind,
+        /// From this id on, itself included.
+        from: String,
+        /// Most of them; no more than 128 are answered.
+        limit: usize,
+    },
+    /// The inventory that has been due for longest, of those that a session could claim.
+    Due {
+        /// The session.
+        session: SessionId,
+        /// Its gateway's time.
+        now: WallTime,
+    },
+    /// The next entries of a report.
+    Page(PageRequest),
+    /// How inventories stand at this time.
+    Backlog(WallTime),
+}
 
-/// Their answers.
+/// Their answers, by the same names.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ReportsAnswer {}
+pub enum ReportsAnswer {
+    /// Ids and documents.
+    Configurations(Vec<(String, String)>),
+    /// `None` if there is nothing to do.
+    Due(Option<InventoryName>),
+    /// `None` if the run has lost its claim.
+    Page(Option<InventoryPage>),
+    /// How inventories stand.
+    Backlog(Backlog),
+}
 
 pub(crate) fn decide<R: Read>(
-    _step: &mut Step<'_, R>,
-    _session: SessionId,
+    step: &mut Step<'_, R>,
+    session: SessionId,
     command: &ReportsCommand,
 ) -> Result<Reply, Stop> {
-    match *command {}
+    match command {
+        ReportsCommand::Set(set) => configurations::set(step, set),
+        ReportsCommand::Claim { inventory, now } => schedule::claim(step, session, inventory, *now),
+        ReportsCommand::Finish { run, failure, now } => schedule::finish(step, run, failure.as_deref(), *now),
+    }
 }
 
-pub(crate) fn answer(_rows: &impl Read, query: &ReportsQuery) -> Result<ReportsAnswer, StoreError> {
-    match *query {}
-}
-
-/// A bucket goes, and its rows here with it.
-pub(crate) fn forget_bucket<R: Read>(_step: &mut Step<'_, R>, _bucket: BucketId) -> Result<(), Stop> {
-    Ok(())
+pub(crate) fn answer(rows: &impl Read, query: &ReportsQuery) -> Result<ReportsAnswer, StoreError> {
+    Ok(match query {
+        ReportsQuery::Configurations {
+            bucket,
+            kind,
+            from,
+            limit,
+        } => ReportsAnswer::Configurations(configurations::list(rows, *bucket, *kind, from, *limit)?),
+        ReportsQuery::Due { session, now } => ReportsAnswer::Due(schedule::next_due(rows, *session, *now)?),
+        ReportsQuery::Page(request) => ReportsAnswer::Page(page::read(rows, request)?),
+        ReportsQuery::Backlog(now) => ReportsAnswer::Backlog(schedule::backlog(rows, *now)?),
+    })
 }

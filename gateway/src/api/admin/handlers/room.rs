@@ -4,6 +4,7 @@ use crate::api::admin::error::Result;
 use crate::api::admin::upkeep::{leaving_in_words, plan_in_a_word};
 use crate::api::admin::views::{Lease, Path, Room, Status, Vendor};
 use crate::api::admin::{Call, upkeep};
+use crate::api::reports::inventory::status::InventoryStatus;
 use crate::cluster::local_fats::LocalFats;
 use futures::StreamExt as _;
 use ullage_model::fat::rows::VendorState;
@@ -28,6 +29,7 @@ pub(super) async fn status(call: &Call, s3: Option<String>) -> Result<Status> {
     let mut shown = Status::new(&status, room, upkeep.ok(), s3);
     shown.lifecycle = call.store.lifecycle_status().await?;
     shown.outbox = super::targets::status(call).await?;
+    shown.inventories = InventoryStatus::of(&call.store).await?;
     Ok(shown)
 }
 

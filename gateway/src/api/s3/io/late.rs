@@ -2,6 +2,7 @@
 //! after a minute), so what takes long is answered as Amazon S3 does: a head with 200, whitespace as long as it takes,
 //! and the document at the end, which is an Error if it failed after all (Amazon S3 API reference, "CopyObject").
 
+use crate::api::reports::access_log::trail::Trail;
 use crate::api::s3::answer::{LATE_DOCUMENT, STILL_AT_IT};
 use crate::error::Error;
 use bytes::Bytes;
@@ -18,6 +19,8 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, Sleep, interval_at, sle
 /// How far a request has come, as whoever answers it sees.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
+    /// What access logs are to say of it.
+    pub(crate) trail: Trail,
     asked: OnceLock<&'static str>,
     takes_long: AtomicBool,
     encryption: OnceLock<Vec<(&'static str, String)>>,

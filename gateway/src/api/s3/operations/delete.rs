@@ -5,6 +5,7 @@ use super::operation::Here::Partly;
 use super::operation::{Handler, Operation, Work, answer, answer_bodiless, document};
 use super::versioning::{shown, version_name};
 use crate::api::limits::DELETES_IN_FLIGHT;
+use crate::api::reports::access_log::trail;
 use crate::api::s3::answer::{DeleteObjectsAnswer, DeleteOutcome, DeletedVersion, deleted};
 use crate::api::s3::call::authorize::{DELETE, Need, Needs};
 use crate::api::s3::call::convert::{delete_conditions, etag, time};
@@ -117,6 +118,7 @@ async fn many(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Resul
         outcomes: outcomes.collect().await,
         quiet: document.quiet,
     };
+    trail::note_deletes(call, bucket, &answer.outcomes);
     Ok(held(memory, answer.into_reply()))
 }
 

@@ -1,26 +1,54 @@
-//! Operations of inventory.
+//! A bucket's inventory configurations. The reports are made in [`crate::api::reports`].
 
+use super::configurations::{self, Family, Named, by_id};
+use super::delivery;
+use super::operation::Here::Partly;
 use super::operation::Operation;
-use crate::api::s3::route::Verb::{Delete, Get, Put};
+use crate::api::reports::inventory::configuration::{Inventory, ROOT};
+use crate::api::s3::Reply;
+use crate::api::s3::call::{Body, Call};
+use crate::api::s3::error::{ErrorCode, Result, S3Error};
+use http::StatusCode;
+use ullage_model::namespace::reports::ConfigurationKind;
 
-pub(super) const OPERATIONS: &[Operation] = &[
-    Operation::new("PutBucketInventoryConfiguration", Put.bucket(&["inventory"])),
-    Operation::new(
-        "DeleteBucketInventoryConfiguration",
-        Delete.bucket(&["inventory"]),
-    ),
-    Operation::new(
-        "GetBucketInventoryConfiguration",
-        Get.bucket(&["inventory"]).with("id"),
-    ),
-    Operation::new("ListBucketInventoryConfigurations", Get.bucket(&["inventory"])),
-];
+pub(super) const OPERATIONS: &[Operation] = by_id!(
+    INVENTORY,
+    "InventoryConfiguration",
+    "inventory",
+    GetInventoryConfiguration,
+    PutInventoryConfiguration,
+    put,
+    Partly(
+        "[daily or weekly reports](reports.md#inventories) as CSV or Parquet; ORC is 501; the caller must be allowed to \
+            write to the destination"
+    )
+);
 
-impl From<&ullage_model::namespace::reports::ReportsProblem> for crate::api::s3::S3Error {
-    fn from(problem: &ullage_model::namespace::reports::ReportsProblem) -> Self {
-        Self::new(
-            crate::api::s3::error::ErrorCode::InvalidRequest,
-            problem.to_string(),
-        )
+const INVENTORY: Family = Family {
+    kind: ConfigurationKind::Inventory,
+    root: ROOT,
+    list_root: "ListInventoryConfigurationsResult",
+};
+
+async fn put(call: &Call<'_>, body: Body<'_>, request: &Named) -> Result<Reply> {
+    let root = INVENTORY.sent(call, body, request).await?;
+    let inventory = Inventory::read(&root)?;
+    // One that is disabled writes nothing, and can be disabled whatever became of its destination.
+    if inventory.frequency.is_some() {
+        let key = inventory.data_key(&request.bucket, 0);
+        let checked = delivery::check(call, &inventory.destination, &key).await;
+        checked.map_err(|error| match error.code() {
+            ErrorCode::NoSuchBucket => S3Error::new(
+                ErrorCode::InvalidS3DestinationBucket,
+                format!(
+                    "The destination bucket {} does not exist. Create it first.",
+                    inventory.destination.bucket
+                ),
+            ),
+            _ => error,
+        })?;
     }
+    configurations::set(call, request, INVENTORY.kind, Some(&root), inventory.frequency).await?;
+    call.shared.reports.inventory_due.notify_one();
+    Ok(Reply::empty(StatusCode::NO_CONTENT))
 }

@@ -1,9 +1,94 @@
-//! Operations of logging.
+//! Where a bucket's requests are logged. The records are made and written in [`crate::api::reports`].
 
-use super::operation::Operation;
+use super::operation::Here::Yes;
+use super::operation::{Handler, Operation, Work, answer, answer_bodiless, document};
+use super::{bucket_documents, delivery};
+use crate::api::reports::access_log::configuration::{Logging, ROOT};
+use crate::api::s3::Reply;
+use crate::api::s3::call::authorize::Needs;
+use crate::api::s3::call::errors::s3_error;
+use crate::api::s3::call::{Body, Call};
+use crate::api::s3::error::{ErrorCode, Result, S3Error};
+use crate::api::s3::requests::BucketRequest;
 use crate::api::s3::route::Verb::{Get, Put};
+use crate::api::s3::xml::XmlWriter;
+use crate::error::Error;
+use crate::policy::Action;
+use http::StatusCode;
+use ullage_model::namespace::rows::BucketDocumentKind;
+use ullage_model::rejection::Rejection;
 
 pub(super) const OPERATIONS: &[Operation] = &[
-    Operation::new("PutBucketLogging", Put.bucket(&["logging"])),
-    Operation::new("GetBucketLogging", Get.bucket(&["logging"])),
+    Operation {
+        here: Yes(
+            "[access logs](reports.md#access-logs) in both key formats, with target grants; the caller must be allowed to \
+             write to the target",
+        ),
+        body: document(BODY_BYTES_MAX),
+        work: Work::Handler(&Handler {
+            read: BucketRequest::read,
+            needs: |it| Needs::of_bucket(Action::PutBucketLogging, &it.bucket),
+            perform: |call, body, it| answer(put(call, body, it)),
+        }),
+        ..Operation::new("PutBucketLogging", Put.bucket(&["logging"]))
+    },
+    Operation {
+        here: Yes(""),
+        work: Work::Handler(&Handler {
+            read: BucketRequest::read,
+            needs: |it| Needs::of_bucket(Action::GetBucketLogging, &it.bucket),
+            perform: |call, body, it| answer_bodiless(body, get(call, it)),
+        }),
+        ..Operation::new("GetBucketLogging", Get.bucket(&["logging"]))
+    },
 ];
+
+const KIND: BucketDocumentKind = BucketDocumentKind::Logging;
+/// Enough for the 100 grants that an object can have.
+const BODY_BYTES_MAX: u64 = 32 * 1024;
+
+async fn put(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result<Reply> {
+    call.require_level(KIND.level(), call.operation).await?;
+    let logging = Logging::parse(&body.document().await?)?;
+    if let Some(logging) = &logging {
+        check_target(call, &request.bucket, logging).await?;
+    }
+    bucket_documents::set(call, request, KIND, logging.as_ref().map(Logging::to_document)).await?;
+    Ok(Reply::empty(StatusCode::OK))
+}
+
+async fn check_target(call: &Call<'_>, source: &str, logging: &Logging) -> Result<()> {
+    let source = call.bucket(source).await?;
+    let destination = logging.destination(&source);
+    let invalid = |message: &'static str| {
+        S3Error::new(ErrorCode::InvalidTargetBucketForLogging, message)
+            .with("TargetBucket", &destination.bucket)
+    };
+    let target = call.store.directory().bucket(&destination.bucket).await;
+    let target = target.map_err(|error| match error {
+        Error::Rejected(Rejection::NoSuchBucket) => invalid("The target bucket for logging does not exist"),
+        other => s3_error(other),
+    })?;
+    if target.account() != source.account() {
+        return Err(invalid(
+            "The owner for the bucket to be logged and the target bucket must be the same.",
+        ));
+    }
+    let key = logging.key(&source, call.region, call.request.now, 0);
+    delivery::check(call, &destination, &key)
+        .await
+        .map_err(|error| match error.code() {
+            ErrorCode::AccessControlListNotSupported => {
+                invalid("Target grants are not allowed where the target bucket has BucketOwnerEnforced.")
+            }
+            _ => error,
+        })
+}
+
+async fn get(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
+    let bucket = bucket_documents::fresh(call, &request.bucket).await?;
+    let disabled = || XmlWriter::document(ROOT, |_| ());
+    Ok(Reply::xml(
+        Logging::of(&bucket).map_or_else(disabled, |logging| logging.to_document()),
+    ))
+}

@@ -17,12 +17,6 @@ pub(super) const OPERATIONS: &[Operation] = &[
     ),
     Operation::new("CreateSession", Get.bucket(&["session"])),
     Operation::new("PutBucketAbac", Put.bucket(&["abac"])),
-    Operation::new("PutBucketAccelerateConfiguration", Put.bucket(&["accelerate"])),
-    Operation::new("PutBucketAnalyticsConfiguration", Put.bucket(&["analytics"])),
-    Operation::new(
-        "PutBucketIntelligentTieringConfiguration",
-        Put.bucket(&["intelligent-tiering"]),
-    ),
     Operation::new(
         "UpdateBucketMetadataInventoryTableConfiguration",
         Put.bucket(&["metadataInventoryTable"]),
@@ -30,15 +24,6 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation::new(
         "UpdateBucketMetadataJournalTableConfiguration",
         Put.bucket(&["metadataJournalTable"]),
-    ),
-    Operation::new("PutBucketMetricsConfiguration", Put.bucket(&["metrics"])),
-    Operation::new(
-        "DeleteBucketAnalyticsConfiguration",
-        Delete.bucket(&["analytics"]),
-    ),
-    Operation::new(
-        "DeleteBucketIntelligentTieringConfiguration",
-        Delete.bucket(&["intelligent-tiering"]),
     ),
     Operation::new(
         "DeleteBucketMetadataConfiguration",
@@ -48,7 +33,6 @@ pub(super) const OPERATIONS: &[Operation] = &[
         "DeleteBucketMetadataTableConfiguration",
         Delete.bucket(&["metadataTable"]),
     ),
-    Operation::new("DeleteBucketMetricsConfiguration", Delete.bucket(&["metrics"])),
     Operation::new(
         "CreateBucketMetadataConfiguration",
         Post.bucket(&["metadataConfiguration"]),

@@ -5,6 +5,7 @@ use super::headers;
 use super::operation::Here::Yes;
 use super::operation::{Operation, Work};
 use crate::api::context::ApiContext;
+use crate::api::reports::access_log::trail;
 use crate::api::s3::answer::{CompleteAnswer, PostAnswer};
 use crate::api::s3::call::authorize::{Caller, RequestFacts};
 use crate::api::s3::call::level::KnownLevel;
@@ -112,7 +113,9 @@ pub(crate) async fn post_object(posted: &Posted<'_>, body: &mut RequestBody) -> 
     let success = fields.success();
     // What is left of the fields is a head, as every request has one.
     drop((fields, memory));
-    let (stored, version) = store_object(&call, (&mut file, plan), &request).await?;
+    let stored = store_object(&call, (&mut file, plan), &request).await;
+    trail::note_call(&call);
+    let (stored, version) = stored?;
     let answer = PostAnswer {
         bucket: bucket.to_owned(),
         location: CompleteAnswer::location_in(call.url, &request.key),

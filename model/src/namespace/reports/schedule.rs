@@ -1,0 +1,288 @@
+//! When inventories are due, and whose they are. Each enabled one has a row in a queue ordered by time, so that looking for work
+//! reads only what is due. A claim lasts as long as its session: a gateway that dies leaves its inventory due for the others.
+
+use super::configurations::{self, ConfigurationKind, ConfigurationRow};
+use super::{ReportsProblem, ReportsReply};
+use crate::cluster_time::WallTime;
+use crate::codec::versioned;
+use crate::command::Reply;
+use crate::fat::account::DAY_MS;
+use crate::ids::{BucketId, SessionId};
+use crate::namespace::bucket;
+use crate::rejection::Rejection;
+use crate::session;
+use crate::step::{ReadRows, Step, Stop};
+use crate::store::{Column, KeyRange, Read, StoreError};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use std::ops::Bound;
+
+/// Bytes of the reason of a failure.
+pub const FAILURE_BYTES_MAX: usize = 2048;
+/// A failed run is repeated after so many ms, and after twice as many each further time, up to a day.
+const RETRY_MS: u64 = 60_000;
+/// Rows of one queue that a question reads: more than there are gateways, each of which claims one inventory.
+const SCANNED_MAX: usize = 1000;
+/// Failures whose reasons a [`Backlog`] tells.
+const FAILURES_TOLD: usize = 10;
+
+/// How often a report is made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Frequency {
+    /// From each midnight, UTC.
+    Daily,
+    /// From the beginning of each Sunday, UTC.
+    Weekly,
+}
+
+impl Frequency {
+    fn next_after(self, now: WallTime) -> WallTime {
+        let today = now.0 / DAY_MS;
+        let days = match self {
+            Self::Daily => 1,
+            // Day 0 was a Thursday.
+            Self::Weekly => 7 - (today + 4) % 7,
+        };
+        WallTime((today + days).saturating_mul(DAY_MS))
+    }
+}
+
+/// How an enabled inventory stands.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Schedule {
+    /// How often.
+    pub frequency: Frequency,
+    /// When the next report is to be begun.
+    pub due: WallTime,
+    /// Who is at it, or was until its session ended.
+    pub claim: Option<Claim>,
+    /// If the last run failed: how many did in a row, and why the last.
+    pub failure: Option<(u32, String)>,
+}
+
+impl Schedule {
+    pub(super) fn new(frequency: Frequency, due: WallTime) -> Self {
+        Self {
+            frequency,
+            due,
+            claim: None,
+            failure: None,
+        }
+    }
+
+    /// The live session that has claimed it.
+    fn holder(&self, rows: &impl Read) -> Result<Option<SessionId>, StoreError> {
+        Ok(match self.claim {
+            Some(claim) if session::is_live(rows, claim.session)? => Some(claim.session),
+            _ => None,
+        })
+    }
+
+    /// A session may claim again what it holds: the answer to its claim, or its word that it has finished, may have been lost.
+    fn is_open_to(&self, rows: &impl Read, session: SessionId) -> Result<bool, StoreError> {
+        Ok(self.holder(rows)?.is_none_or(|holder| holder == session))
+    }
+}
+
+/// A gateway's hold on an inventory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Claim {
+    /// The gateway's session.
+    pub session: SessionId,
+    /// Log index of the claim.
+    pub index: u64,
+}
+
+/// Names an inventory; also its row in a queue.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InventoryName {
+    /// The bucket that is listed.
+    pub bucket: BucketId,
+    /// Id of the configuration.
+    pub id: String,
+}
+
+versioned!(InventoryName);
+
+impl InventoryName {
+    fn key(&self) -> Bytes {
+        configurations::key(self.bucket, ConfigurationKind::Inventory, &self.id)
+    }
+
+    /// Its row and its schedule, if it is there and enabled.
+    fn read(&self, rows: &impl Read) -> Result<Option<(ConfigurationRow, Schedule)>, StoreError> {
+        let row: Option<ConfigurationRow> = rows.row(Column::Uploads, &self.key())?;
+        Ok(row.and_then(|row| row.schedule.clone().map(|schedule| (row, schedule))))
+    }
+
+    /// The schedule of one that stands in a queue.
+    fn queued(&self, rows: &impl Read) -> Result<Schedule, StoreError> {
+        let schedule = self.read(rows)?.map(|(_, schedule)| schedule);
+        schedule.ok_or_else(|| StoreError::Inconsistent(format!("{self:?} is queued and has no schedule")))
+    }
+
+    fn bucket_name(&self, rows: &impl Read) -> Result<String, StoreError> {
+        Ok(bucket::by_index(rows, &self.bucket.0.to_be_bytes())?.name)
+    }
+}
+
+/// The making of one report. It loses its claim when the configuration changes, or is claimed again.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Run {
+    /// Of which inventory.
+    pub inventory: InventoryName,
+    /// Under which claim.
+    pub claim: Claim,
+}
+
+impl Run {
+    /// Row and schedule of its inventory, unless it has lost its claim.
+    pub(super) fn held(&self, rows: &impl Read) -> Result<Option<(ConfigurationRow, Schedule)>, StoreError> {
+        let found = self.inventory.read(rows)?;
+        Ok(found.filter(|(_, schedule)| schedule.claim == Some(self.claim)))
+    }
+}
+
+/// How inventories stand. Each queue is counted up to 1000.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Backlog {
+    /// Reports being made.
+    pub running: u64,
+    /// Reports that are due and wait for a gateway.
+    pub waiting: u64,
+    /// Inventories whose last run failed.
+    pub failing: u64,
+    /// Ten of those at most: bucket, id, reason.
+    pub failures: Vec<(String, String, String)>,
+}
+
+pub(super) fn claim<R: Read>(
+    step: &mut Step<'_, R>,
+    session: SessionId,
+    inventory: &InventoryName,
+    now: WallTime,
+) -> Result<Reply, Stop> {
+    let not_due = || Rejection::Reports(ReportsProblem::NotDue);
+    let (mut row, mut schedule) = inventory.read(step)?.ok_or_else(not_due)?;
+    if schedule.due > now || !schedule.is_open_to(step, session)? {
+        return Err(not_due().into());
+    }
+    let claim = Claim {
+        session,
+        index: step.at.index,
+    };
+    schedule.claim = Some(claim);
+    row.schedule = Some(schedule);
+    step.put(Column::Uploads, inventory.key(), &row);
+    Ok(Reply::Reports(Box::new(ReportsReply::Claimed {
+        run: Run {
+            inventory: inventory.clone(),
+            claim,
+        },
+        bucket: inventory.bucket_name(step)?,
+        document: row.document,
+    })))
+}
+
+pub(super) fn finish<R: Read>(
+    step: &mut Step<'_, R>,
+    run: &Run,
+    failure: Option<&str>,
+    now: WallTime,
+) -> Result<Reply, Stop> {
+    if let Some(long) = failure.filter(|reason| reason.len() > FAILURE_BYTES_MAX) {
+        return Err(Rejection::Invalid(format!("a reason of {} bytes", long.len())).into());
+    }
+    let Some((mut row, before)) = run.held(step)? else {
+        return Ok(Reply::Done);
+    };
+    let mut next = Schedule::new(before.frequency, before.frequency.next_after(now));
+    if let Some(reason) = failure {
+        let failed = before.failure.map_or(0, |(times, _)| times);
+        let pause_ms = RETRY_MS.saturating_mul(2_u64.saturating_pow(failed)).min(DAY_MS);
+        next.due = WallTime(now.0.saturating_add(pause_ms));
+        next.failure = Some((failed.saturating_add(1), reason.to_owned()));
+    }
+    dequeue(step, run.inventory.bucket, &row);
+    row.schedule = Some(next);
+    enqueue(step, run.inventory.bucket, &row);
+    step.put(Column::Uploads, run.inventory.key(), &row);
+    Ok(Reply::Done)
+}
+
+pub(super) fn next_due(
+    rows: &impl Read,
+    session: SessionId,
+    now: WallTime,
+) -> Result<Option<InventoryName>, StoreError> {
+    for inventory in due(rows, now)? {
+        if inventory.queued(rows)?.is_open_to(rows, session)? {
+            return Ok(Some(inventory));
+        }
+    }
+    Ok(None)
+}
+
+pub(super) fn backlog(rows: &impl Read, now: WallTime) -> Result<Backlog, StoreError> {
+    let mut backlog = Backlog::default();
+    for inventory in due(rows, now)? {
+        match inventory.queued(rows)?.holder(rows)? {
+            Some(_) => backlog.running += 1,
+            None => backlog.waiting += 1,
+        }
+    }
+    let failing = rows.rows::<InventoryName>(Column::Uploads, &KeyRange::prefix(FAILED), SCANNED_MAX)?;
+    backlog.failing = failing.len() as u64;
+    for (_, inventory) in failing.into_iter().take(FAILURES_TOLD) {
+        let (_, reason) = inventory.queued(rows)?.failure.unwrap_or_default();
+        backlog
+            .failures
+            .push((inventory.bucket_name(rows)?, inventory.id, reason));
+    }
+    Ok(backlog)
+}
+
+/// The queue of inventories whose last run, if there was one, went well.
+const REGULAR: &[u8] = b"Rd";
+/// The queue of the others.
+const FAILED: &[u8] = b"Rf";
+
+/// What is due in either queue, the longest due first.
+fn due(rows: &impl Read, now: WallTime) -> Result<Vec<InventoryName>, StoreError> {
+    let mut found = Vec::new();
+    for queue in [REGULAR, FAILED] {
+        let end = [queue, &now.0.saturating_add(1).to_be_bytes()].concat();
+        let range = KeyRange {
+            end: Bound::Excluded(end.into()),
+            ..KeyRange::prefix(queue)
+        };
+        found.extend(rows.rows::<InventoryName>(Column::Uploads, &range, SCANNED_MAX)?);
+    }
+    found.sort_by_key(|(key, _)| key.slice(REGULAR.len()..));
+    Ok(found.into_iter().map(|(_, inventory)| inventory).collect())
+}
+
+pub(super) fn enqueue<R: Read>(step: &mut Step<'_, R>, bucket: BucketId, row: &ConfigurationRow) {
+    if let Some(key) = queue_key(bucket, row) {
+        let id = row.id.clone();
+        step.put(Column::Uploads, key, &InventoryName { bucket, id });
+    }
+}
+
+pub(super) fn dequeue<R: Read>(step: &mut Step<'_, R>, bucket: BucketId, row: &ConfigurationRow) {
+    if let Some(key) = queue_key(bucket, row) {
+        step.delete(Column::Uploads, key);
+    }
+}
+
+/// `Column::Uploads`: the queue, when it is due, bucket, id.
+fn queue_key(bucket: BucketId, row: &ConfigurationRow) -> Option<Bytes> {
+    let schedule = row.schedule.as_ref()?;
+    let queue = if schedule.failure.is_some() {
+        FAILED
+    } else {
+        REGULAR
+    };
+    let (due, bucket) = (schedule.due.0.to_be_bytes(), bucket.0.to_be_bytes());
+    Some([queue, &due, &bucket, row.id.as_bytes()].concat().into())
+}
