@@ -378,6 +378,7 @@ impl Metad {
 /// disk is nearly full.
 fn adds_data(command: &SessionCommand) -> bool {
     match command {
+        SessionCommand::Identity(command) => command.adds_data(),
         SessionCommand::Outbox(command) => command.adds_data(adds_data),
         SessionCommand::Grants(it) => matches!(**it, GrantsCommand::CreateBucket(_)),
         SessionCommand::Reports(it) => matches!(&**it, ReportsCommand::Set(set) if set.document.is_some()),
@@ -420,7 +421,6 @@ fn adds_data(command: &SessionCommand) -> bool {
         | SessionCommand::SetBucketAccess { .. }
         | SessionCommand::SetObjectAcl { .. }
         | SessionCommand::Lock(_)
-        | SessionCommand::Identity(_)
         | SessionCommand::Encryption(_)
         | SessionCommand::DeleteAccessKey { .. }
         | SessionCommand::SetBucketDocument { document: None, .. } => false,

@@ -91,6 +91,17 @@ pub enum IdentityCommand {
     },
 }
 
+impl IdentityCommand {
+    /// Whether it can wait while disks are nearly full. Changes cannot: nearly each may take a right away.
+    #[must_use]
+    pub fn adds_data(&self) -> bool {
+        matches!(
+            self,
+            Self::CreateAccount { .. } | Self::CreateUser { .. } | Self::Create(..)
+        )
+    }
+}
+
 /// What changes answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum IdentityReply {
