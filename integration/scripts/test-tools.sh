@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Gets the clients and tools that the tests run into target/test-tools: what PyPI has in a Python environment
 # (requirements.txt), the clients for JavaScript beside it (package-lock.json); the AWS CLI 2, rclone, restic, s3fs,
-# Amazon's SDKs for Ruby and Go, nats-server, strace, curl, the ext4 tools, iproute2 and nftables from Debian's packages.
+# Amazon's SDKs for Ruby and Go, Chromium, nats-server, strace, curl, the ext4 tools, iproute2 and nftables from Debian's packages.
 # What cannot be had is named: its tests then skip loudly, or fail where CI=true.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)

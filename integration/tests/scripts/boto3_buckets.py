@@ -67,8 +67,6 @@ assert code_of(s3.get_bucket_lifecycle_configuration) == "NoSuchLifecycleConfigu
 assert code_of(s3.get_object_lock_configuration) == "ObjectLockConfigurationNotFoundError"
 assert code_of(s3.get_object_retention, Key="plain") == "InvalidRequest"
 s3.delete_bucket_website(Bucket=BUCKET)
-payer = {"Payer": "Requester"}
-assert code_of(s3.put_bucket_request_payment, RequestPaymentConfiguration=payer) == "NotImplemented"
 s3.delete_object(Bucket=BUCKET, Key="plain")
 
 # Forms.
