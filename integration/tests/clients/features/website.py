@@ -83,7 +83,7 @@ def browse(url: str) -> object:
     ]
     if os.geteuid() == 0:
         flags.append("--no-sandbox")  # As root it does not start otherwise.
-    os.environ["HOME"] = os.getcwd()  # It writes there, whatever its profile is.
+    os.environ["HOME"] = str(Path.cwd())  # It writes there, whatever its profile is.
     with subprocess.Popen([sys.argv[1], *flags, url], stdout=subprocess.DEVNULL, start_new_session=True) as browser:
 
         def has_reported() -> bool:
