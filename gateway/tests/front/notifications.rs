@@ -116,12 +116,6 @@ pub(super) async fn s3(gateway: &Gateway, method: &str, target: &str, body: &str
     send_as(gateway, "root", method, target, &[], body).await
 }
 
-/// Makes an account whose access key is its name.
-pub(super) async fn account(gateway: &Gateway, name: &str) {
-    let new = json!({"name": name, "access_key": name, "secret_key": "long enough"});
-    admin(gateway, "POST", "/v1/accounts", &new).await.expect(200);
-}
-
 /// A target as it is listed; `null` if it is not.
 pub(super) async fn target(gateway: &Gateway, name: &str) -> Value {
     let all = admin(gateway, "GET", "/v1/targets", &Value::Null)
@@ -404,7 +398,7 @@ async fn a_full_queue_refuses_changes_until_the_operator_gives_it_up() {
 #[tokio::test(flavor = "multi_thread")]
 async fn wrong_configurations_are_refused_and_change_nothing() {
     let (gateway, hook) = start(100).await;
-    account(&gateway, "other").await;
+    super::iam::account(&gateway, "other").await;
     let foreign = json!({"kind": "webhook", "url": hook.url, "account": "other"});
     admin(&gateway, "PUT", "/v1/targets/foreign", &foreign)
         .await

@@ -348,23 +348,17 @@ async fn configurations_are_judged_as_s3_does() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_the_owner_of_the_bucket_may_not_read_is_not_replicated() {
     let (near, far) = start(100).await;
-    notifications::account(&near, "other").await;
+    let (_, other) = super::iam::account(&near, "other").await;
     near.client()
         .send("PUT", "/first?acl", &[("x-amz-acl", "public-read-write")], b"")
         .await
         .expect(200);
     replicate(&near, &everything()).await.expect(200);
     for acl in ["private", "bucket-owner-read"] {
-        send_as(
-            &near,
-            "other",
-            "PUT",
-            &format!("/first/{acl}"),
-            &[("x-amz-acl", acl)],
-            "x",
-        )
-        .await
-        .expect(200);
+        other
+            .send("PUT", &format!("/first/{acl}"), &[("x-amz-acl", acl)], b"x")
+            .await
+            .expect(200);
     }
     resync(&near, false).await;
     assert_eq!(versions(&far, "Key").await, ["bucket-owner-read"]);

@@ -3,10 +3,11 @@
 use super::{Event, Origin, OutboxProblem, TargetId, keys, replica, require};
 use crate::cluster_time::WallTime;
 use crate::codec::versioned;
+use crate::fat::query;
+use crate::fat::rows::{SessionRow, SessionState};
 use crate::ids::{BucketId, SessionId, UserId, VersionName};
 use crate::limits::ROWS_PER_COMMAND;
 use crate::namespace::rows::{BucketRow, Etag};
-use crate::session;
 use crate::step::{ReadRows, Step, Stop};
 use crate::store::{Column, KeyRange, Read, StoreError};
 use serde::{Deserialize, Serialize};
@@ -172,18 +173,31 @@ pub(super) fn entries(
         .collect()
 }
 
+/// The session whose claim holds.
+pub(super) fn holder(rows: &impl Read, queue: &QueueRow) -> Result<Option<SessionRow>, StoreError> {
+    let Some(session) = queue.claimed_by else {
+        return Ok(None);
+    };
+    let Some(row) = query::session(rows, session)?.filter(|it| it.state == SessionState::Live) else {
+        return Ok(None);
+    };
+    // The session of a standalone store that was killed lives on for a while beside its next one.
+    let is_successor =
+        |it: &SessionRow| it.instance == 0 && it.gateway == row.gateway && it.session > session;
+    let is_over = row.instance == 0 && query::sessions(rows)?.iter().any(is_successor);
+    Ok((!is_over).then_some(row))
+}
+
 pub(super) fn claim<R: Read>(
     step: &mut Step<'_, R>,
     session: SessionId,
     target: TargetId,
 ) -> Result<(), Stop> {
     let mut queue = get(step, target)?.ok_or(OutboxProblem::NoSuchTarget)?;
-    if let Some(other) = queue.claimed_by.replace(session)
-        && other != session
-        && session::is_live(step, other)?
-    {
+    if holder(step, &queue)?.is_some_and(|it| it.session != session) {
         return Err(OutboxProblem::NotClaimed.into());
     }
+    queue.claimed_by = Some(session);
     put(step, target, &queue);
     Ok(())
 }

@@ -4,7 +4,6 @@ use super::queue::{self, QueueRow};
 use super::{OutboxProblem, config, keys, require};
 use crate::codec::{encode, versioned};
 use crate::fat;
-use crate::fat::rows::SessionState;
 use crate::namespace::identity::AccountId;
 use crate::namespace::rows::WrappedKey;
 use crate::step::{ReadRows, Step, Stop};
@@ -183,13 +182,7 @@ pub(super) fn all(rows: &impl Read) -> Result<Vec<Target>, StoreError> {
         let id = TargetId(keys::number(&key)?);
         let queue = queue::get(rows, id)?
             .ok_or_else(|| StoreError::Inconsistent("a target has no queue".to_owned()))?;
-        let session = match queue.claimed_by {
-            Some(session) => fat::query::session(rows, session)?,
-            None => None,
-        };
-        let gateway = session
-            .filter(|it| it.state == SessionState::Live)
-            .map(|it| it.gateway);
+        let gateway = queue::holder(rows, &queue)?.map(|it| it.gateway);
         targets.push(Target {
             id,
             row,
