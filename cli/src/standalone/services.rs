@@ -84,7 +84,7 @@ impl Services {
             let (agent, stop) = (Arc::clone(agent), stop_agents.subscribe());
             tasks.spawn(async move { agent.run(stop).await.context("a vendor agent ended") });
         }
-        wait_until_ready(&agents, &mut tasks).await?;
+        wait_until_ready(&metad, &agents, &mut tasks).await?;
 
         let store = start_store(settings, kek, &metad, &agents, &registry).await?;
         let (readiness, stop_server) = (Readiness::default(), CancellationToken::new());
@@ -277,19 +277,21 @@ fn random_seed() -> [u8; 32] {
     seed
 }
 
+/// Waits for the vendors, and in a new store for its format level: the very first request may need that.
 async fn wait_until_ready(
+    metad: &Metad,
     agents: &DirectAgents,
     tasks: &mut JoinSet<anyhow::Result<()>>,
 ) -> anyhow::Result<()> {
     let deadline = Instant::now() + AGENTS_READY_WITHIN;
-    while !agents.all().iter().all(|agent| agent.is_ready()) {
+    while metad.awaits_first_level()? || !agents.all().iter().all(|agent| agent.is_ready()) {
         if let Some(ended) = tasks.try_join_next() {
             ended.context("a vendor agent panicked")??;
             bail!("a vendor agent ended while it started");
         }
         if Instant::now() >= deadline {
             bail!(
-                "not all vendors were ready within {} s",
+                "the metadata service and all vendors were not ready within {} s",
                 AGENTS_READY_WITHIN.as_secs()
             );
         }

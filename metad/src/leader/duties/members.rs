@@ -2,6 +2,7 @@
 
 use super::{Duty, Next, Turn};
 use crate::error::Error;
+use crate::service::Metad;
 use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::Command;
 use ullage_model::fat::query;
@@ -43,5 +44,16 @@ impl Duty for Members {
         Ok(Next::maybe(
             rises.then_some(Command::RaiseFormat { to: FORMAT_LEVEL }),
         ))
+    }
+}
+
+impl Metad {
+    /// Whether this process has made the cluster, and its format level has yet to rise.
+    ///
+    /// # Errors
+    /// When the state cannot be read.
+    pub fn awaits_first_level(&self) -> Result<bool, Error> {
+        let cluster = query::cluster(&**self.stale())?;
+        Ok(self.made_cluster() && cluster.is_none_or(|row| row.format_level < FORMAT_LEVEL))
     }
 }
