@@ -286,10 +286,12 @@ async fn open(release: &Path) -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_of_every_release_opens_whole() -> anyhow::Result<()> {
-    for release in releases()? {
+    // Side by side: each waits most of its time for its killed session to end.
+    let opened = releases()?.into_iter().map(async |release| {
         open(&release)
             .await
-            .with_context(|| format!("{}", release.display()))?;
-    }
+            .with_context(|| format!("{}", release.display()))
+    });
+    futures::future::try_join_all(opened).await?;
     Ok(())
 }
