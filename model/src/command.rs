@@ -18,12 +18,8 @@ use crate::ids::{
     VendorId, VersionId, VersionName,
 };
 use crate::namespace::FEATURES_LEVEL;
-use crate::namespace::encryption::EncryptionReply;
-use crate::namespace::grants::GrantsReply;
 use crate::namespace::identity::IdentityReply;
-use crate::namespace::lifecycle::LifecycleReply;
 use crate::namespace::lifecycle::LifecycleStep;
-use crate::namespace::outbox::OutboxReply;
 use crate::namespace::reports::ReportsReply;
 use crate::namespace::rows::{Checksum, Etag};
 use crate::rejection::Rejection;
@@ -478,14 +474,6 @@ pub enum Reply {
     Reservation(ReservationId),
     /// `SessionCommand::Identity`.
     Identity(Box<IdentityReply>),
-    /// `SessionCommand::Grants`.
-    Grants(Box<GrantsReply>),
-    /// `SessionCommand::Encryption`.
-    Encryption(Box<EncryptionReply>),
-    /// `SessionCommand::Lifecycle`.
-    Lifecycle(Box<LifecycleReply>),
-    /// `SessionCommand::Outbox`.
-    Outbox(Box<OutboxReply>),
     /// `SessionCommand::Reports`.
     Reports(Box<ReportsReply>),
 }

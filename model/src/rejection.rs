@@ -4,7 +4,6 @@
 use crate::ids::{BlobId, BucketId, LeaseId, ReservationId, UserId, VendorId};
 use crate::namespace::edit::EditProblem;
 use crate::namespace::encryption::EncryptionProblem;
-use crate::namespace::grants::GrantsProblem;
 use crate::namespace::identity::IdentityProblem;
 use crate::namespace::lifecycle::LifecycleProblem;
 use crate::namespace::lock::LockProblem;
@@ -173,9 +172,6 @@ pub enum Rejection {
     /// Of accounts and their users, groups, roles and policies.
     #[error(transparent)]
     Identity(IdentityProblem),
-    /// Of owners and access control lists.
-    #[error(transparent)]
-    Grants(GrantsProblem),
     /// Of keys, and how objects are encrypted.
     #[error(transparent)]
     Encryption(EncryptionProblem),

@@ -75,11 +75,7 @@ fn put_object_reads_all_its_fields() {
 fn what_acts_and_is_not_offered_is_refused() {
     let length = ("content-length", "0");
     for (name, value) in [
-        ("x-amz-website-redirect-location", "/x"),
-        ("x-amz-object-lock-mode", "GOVERNANCE"),
-        ("x-amz-object-lock-legal-hold", "ON"),
         ("x-amz-server-side-encryption", "aws:kms:dsse"),
-        ("x-amz-write-offset-bytes", "0"),
         ("x-amz-object-lock-event-hold", "ON"),
         ("x-amz-account-id", "1"),
         ("x-ullage-release", "offer"),

@@ -57,7 +57,13 @@ const OFFERED: &str = "ListBuckets CreateBucket HeadBucket DeleteBucket GetBucke
     ListBucketAnalyticsConfigurations ListBucketIntelligentTieringConfigurations \
     ListBucketInventoryConfigurations ListBucketMetricsConfigurations GetObjectLegalHold GetObjectRetention \
     PutBucketNotificationConfiguration PutBucketReplication \
-    DeleteBucketEncryption DeleteBucketLifecycle DeleteBucketReplication DeleteBucketWebsite";
+    DeleteBucketEncryption DeleteBucketLifecycle DeleteBucketReplication DeleteBucketWebsite \
+    PutBucketLifecycleConfiguration RestoreObject PutBucketWebsite PutBucketLogging PutBucketRequestPayment \
+    PutBucketAccelerateConfiguration PutObjectLockConfiguration PutObjectRetention PutObjectLegalHold \
+    RenameObject SelectObjectContent UpdateObjectEncryption PutBucketInventoryConfiguration \
+    PutBucketMetricsConfiguration PutBucketAnalyticsConfiguration PutBucketIntelligentTieringConfiguration \
+    DeleteBucketInventoryConfiguration DeleteBucketMetricsConfiguration DeleteBucketAnalyticsConfiguration \
+    DeleteBucketIntelligentTieringConfiguration";
 
 /// What other stores do not have, and what is offered of S3 Control.
 const OWN: &str = "CreateReservation GetReservation ListReservations ExtendReservation DeleteReservation ReleaseObject \

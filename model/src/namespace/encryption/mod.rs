@@ -111,10 +111,6 @@ pub struct UpdateEncryption {
     pub now: WallTime,
 }
 
-/// What changes answer.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum EncryptionReply {}
-
 /// Why a change, or the use of a key, was refused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum EncryptionProblem {

@@ -28,14 +28,6 @@ use crate::store::{Column, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// What changes answer.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum GrantsReply {}
-
-/// Why a change was refused.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum GrantsProblem {}
-
 fn bucket_key(bucket: BucketId) -> Bytes {
     [b"Gb".as_slice(), &bucket.0.to_be_bytes()].concat().into()
 }

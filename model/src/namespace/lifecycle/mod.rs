@@ -57,10 +57,6 @@ pub enum LifecycleCommand {
     },
 }
 
-/// What changes answer.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum LifecycleReply {}
-
 /// Why a change was refused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum LifecycleProblem {

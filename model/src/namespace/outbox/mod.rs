@@ -103,10 +103,6 @@ impl OutboxCommand {
     }
 }
 
-/// What changes answer.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum OutboxReply {}
-
 /// Why a change was refused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum OutboxProblem {

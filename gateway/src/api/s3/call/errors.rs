@@ -151,7 +151,6 @@ fn of_rejection(rejection: &Rejection) -> S3Error {
                 .with("Reservation", reservation.to_string())
         }
         Rejection::Identity(problem) => problem.into(),
-        Rejection::Grants(problem) => problem.into(),
         Rejection::Encryption(problem) => problem.into(),
         Rejection::Lifecycle(problem) => problem.into(),
         Rejection::Outbox(problem) => problem.into(),

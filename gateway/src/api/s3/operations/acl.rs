@@ -317,12 +317,3 @@ async fn put_object_acl(call: &Call<'_>, body: Body<'_>, request: &PutObjectAcl)
         .map_err(|error| change_undone(error, "PUT", key, version_id))?;
     Ok(Reply::empty(StatusCode::OK).with_version(version_shown(changed)))
 }
-
-impl From<&ullage_model::namespace::grants::GrantsProblem> for crate::api::s3::S3Error {
-    fn from(problem: &ullage_model::namespace::grants::GrantsProblem) -> Self {
-        Self::new(
-            crate::api::s3::error::ErrorCode::InvalidRequest,
-            problem.to_string(),
-        )
-    }
-}
