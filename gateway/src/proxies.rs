@@ -16,6 +16,8 @@ pub(crate) struct Peer {
     pub(crate) address: IpAddr,
     /// Whether it speaks TLS.
     pub(crate) is_secure: bool,
+    /// Which version, if it does so with the gateway itself.
+    pub(crate) tls_version: Option<&'static str>,
 }
 
 impl Peer {
@@ -69,6 +71,7 @@ impl TrustedProxies {
         Peer {
             address,
             is_secure: scheme.map_or(peer.is_secure, |scheme| scheme.eq_ignore_ascii_case("https")),
+            tls_version: peer.tls_version.filter(|_| hops == 0 && scheme.is_none()),
         }
     }
 }
@@ -105,6 +108,7 @@ mod tests {
         Peer {
             address: address.parse().unwrap(),
             is_secure,
+            tls_version: None,
         }
     }
 

@@ -131,10 +131,18 @@ impl PublicTls {
         lock(&self.0.used).has_expired()
     }
 
-    /// The handshake with a client. However long that takes is for the caller to bound.
-    pub fn accept(&self, stream: BoxStream) -> BoxFuture<'static, io::Result<BoxStream>> {
+    /// The handshake with a client: the stream, and its version of TLS (`1.2`, `1.3`).
+    /// However long that takes is for the caller to bound.
+    pub fn accept(&self, stream: BoxStream) -> BoxFuture<'static, io::Result<(BoxStream, &'static str)>> {
         let acceptor = TlsAcceptor::from(Arc::clone(&lock(&self.0.used).config));
-        Box::pin(async move { Ok(Box::new(acceptor.accept(stream).await?) as BoxStream) })
+        Box::pin(async move {
+            let stream = acceptor.accept(stream).await?;
+            let is_older = stream.get_ref().1.protocol_version() == Some(rustls::ProtocolVersion::TLSv1_2);
+            Ok((
+                Box::new(stream) as BoxStream,
+                if is_older { "1.2" } else { "1.3" },
+            ))
+        })
     }
 }
 

@@ -96,7 +96,7 @@ async fn serves(tls: &PublicTls, made: &Made) -> bool {
         Some(&answer == b"hello")
     };
     let server = async {
-        if let Ok(mut stream) = tls.accept(Box::new(far)).await {
+        if let Ok((mut stream, _)) = tls.accept(Box::new(far)).await {
             let _ = stream.write_all(b"hello").await;
             let _ = stream.flush().await;
         }

@@ -103,6 +103,7 @@ async fn connection<A: Api>(stream: TcpStream, address: IpAddr, answers: Arc<A>,
     let peer = Peer {
         address,
         is_secure: manner.tls.is_some(),
+        tls_version: None,
     };
     let Some(tls) = &manner.tls else {
         return requests(stream, peer, answers, manner).await;
@@ -113,7 +114,10 @@ async fn connection<A: Api>(stream: TcpStream, address: IpAddr, answers: Arc<A>,
         () = manner.steps.closing.cancelled() => return,
     };
     match secured {
-        Ok(stream) => requests(stream, peer, answers, manner).await,
+        Ok((stream, version)) => {
+            let tls_version = Some(version);
+            requests(stream, Peer { tls_version, ..peer }, answers, manner).await;
+        }
         Err(error) => debug!(%error, "a client did not agree on TLS"),
     }
 }

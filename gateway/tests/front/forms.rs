@@ -34,7 +34,7 @@ impl Form {
         Self::signed_by((ACCESS_KEY, secret), expiration, conditions)
     }
 
-    fn signed_by((access_key, secret): (&str, &str), expiration: &str, conditions: &str) -> Self {
+    pub(super) fn signed_by((access_key, secret): (&str, &str), expiration: &str, conditions: &str) -> Self {
         let date = amz_date();
         let credential = format!("{access_key}/{}/{REGION}/s3/aws4_request", &date[..8]);
         let policy = format!(
@@ -53,7 +53,7 @@ impl Form {
             .with("x-amz-signature", &signature)
     }
 
-    fn unsigned() -> Self {
+    pub(super) fn unsigned() -> Self {
         Self {
             fields: Vec::new(),
             file: b"hello".to_vec(),
@@ -99,7 +99,7 @@ impl Form {
         body
     }
 
-    async fn post(&self, gateway: &Gateway, target: &str) -> Answer {
+    pub(super) async fn post(&self, gateway: &Gateway, target: &str) -> Answer {
         post(&gateway.client(), target, &[], &self.body()).await
     }
 }

@@ -51,14 +51,14 @@ done = s3.complete_multipart_upload(Bucket=BUCKET, Key="parts", UploadId=upload,
 assert done["Location"] == f"https://{BUCKET}.{ENDPOINT.netloc}/parts", done
 
 
-def readable(secure):
-    """Lets everybody read who comes by TLS, or who does not."""
+def readable(condition):
+    """Lets everybody read under a condition."""
     statement = {
         "Effect": "Allow",
         "Principal": "*",
         "Action": "s3:GetObject",
         "Resource": f"arn:aws:s3:::{BUCKET}/*",
-        "Condition": {"Bool": {"aws:SecureTransport": secure}},
+        "Condition": condition,
     }
     s3.put_bucket_policy(Bucket=BUCKET, Policy=json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
 
@@ -75,9 +75,13 @@ def read(connection):
     return answer.status, answer.read()
 
 
-readable("false")
+readable({"NumericGreaterThan": {"s3:TlsVersion": 1.2}})
+for version, status in [(ssl.TLSVersion.TLSv1_2, 403), (ssl.TLSVersion.TLSv1_3, 200)]:
+    trusted.maximum_version = version
+    assert read(connect())[0] == status
+readable({"Bool": {"aws:SecureTransport": "false"}})
 assert read(connect())[0] == 403
-readable("true")
+readable({"Bool": {"aws:SecureTransport": "true"}})
 old = connect()
 assert read(old) == (200, b"part")
 

@@ -1,6 +1,8 @@
 //! The admin API's JSON of users and their keys.
 
 use super::error::{AdminError, Result};
+use crate::api::s3::operations::check_policy_level;
+use crate::data::store::Store;
 use crate::policy::{self, PolicyKind};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -87,8 +89,8 @@ impl Policy {
     /// As it is kept.
     ///
     /// # Errors
-    /// 400 for another name, and for a document that is not understood whole.
-    pub(super) fn read(&self) -> Result<UserPolicy> {
+    /// 400 for another name, and for a document that is not understood whole; 501 for one that is newer than the format level.
+    pub(super) async fn read(&self, store: &Store) -> Result<UserPolicy> {
         let text = self.0.get();
         match text {
             r#""readwrite""# => return Ok(UserPolicy::ReadWrite),
@@ -101,8 +103,9 @@ impl Policy {
             }
             _ => {}
         }
-        policy::Policy::parse(text, PolicyKind::User)
+        let policy = policy::Policy::parse(text, PolicyKind::User)
             .map_err(|error| AdminError::invalid(format!("the policy cannot be taken: {error}")))?;
+        check_policy_level(store, &policy).await?;
         Ok(UserPolicy::Document(text.to_owned()))
     }
 }

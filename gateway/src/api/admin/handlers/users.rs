@@ -31,7 +31,7 @@ pub(super) async fn create(call: &Call, root_access_key: &str) -> Result<UserMad
     let secret = zeroize::Zeroizing::new(new.secret_key);
     check_name(&new.name)?;
     check_keys(&new.access_key, &secret, root_access_key)?;
-    let policy = new.policy.read()?;
+    let policy = new.policy.read(&call.store).await?;
     if matches!(new.name.as_str(), ROOT_NAME | ANONYMOUS_NAME) {
         return Err(taken());
     }
@@ -102,7 +102,7 @@ pub(super) async fn find(call: &Call, name: &str) -> Result<UserRow> {
 /// Changes a user's policy, and answers what it is then.
 pub(super) async fn set_policy(call: &Call) -> Result<UserPolicyView> {
     let new: NewPolicy = document(call)?;
-    let policy = new.policy.read()?;
+    let policy = new.policy.read(&call.store).await?;
     let row = find(call, &new.user).await?;
     let line = AuditLine::new(|outcome| {
         info!(target: AUDIT, user = call.name, of = row.name, outcome, "a user's policy");

@@ -164,6 +164,7 @@ async fn put(shared: &ApiContext, source: &Bucket, destination: &Destination, fi
         level: &shared.reports.level,
         peer: Peer {
             address: Ipv4Addr::UNSPECIFIED.into(),
+            tls_version: None,
             is_secure: true,
         },
         request_id: shared.random.number(),

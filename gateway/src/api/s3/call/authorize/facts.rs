@@ -150,7 +150,7 @@ impl Case<'_> {
             ConditionKey::SecureTransport => {
                 Fact::text((self.request.peer.is_secure || delivery.is_some()).to_string())
             }
-            ConditionKey::TlsVersion => Fact::of(self.request.peer.is_secure.then_some("1.2")),
+            ConditionKey::TlsVersion => Fact::of(self.request.peer.tls_version),
             ConditionKey::ContentSha256 => match (self.amz("x-amz-content-sha256"), self.request.scheme) {
                 // What is signed beforehand does not know its payload, whether it says so or not.
                 (Fact::Absent, Some(Scheme::Presigned | Scheme::Form)) => Fact::text("UNSIGNED-PAYLOAD"),
