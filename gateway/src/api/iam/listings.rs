@@ -147,8 +147,10 @@ pub(super) async fn list(call: &Call<'_>, listed: Listed) -> Result<String> {
     }))
 }
 
+type LinkTo = fn(PolicyName) -> Link;
+
 /// The link by which `PolicyUsageFilter` asks for users of a policy.
-pub(super) fn usage(call: &Call<'_>) -> Result<Option<fn(PolicyName) -> Link>> {
+pub(super) fn usage(call: &Call<'_>) -> Result<Option<LinkTo>> {
     Ok(
         match call
             .parameters

@@ -26,7 +26,6 @@ use crate::namespace::{FEATURES_LEVEL, keys};
 use crate::step::{ReadRows, Step, Stop};
 use crate::store::{Column, Read, StoreError};
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
 
 fn bucket_key(bucket: BucketId) -> Bytes {
     [b"Gb".as_slice(), &bucket.0.to_be_bytes()].concat().into()

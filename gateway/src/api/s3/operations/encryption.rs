@@ -179,10 +179,12 @@ pub(super) fn unlock(
     Ok(describe(&object.version.metadata, customer))
 }
 
-/// As in S3, a read cannot say how the object is encrypted. That was ignored as long as there was one way.
+/// As in S3, a read cannot say how the object is encrypted. `AES256` is ignored, as in earlier releases: programs may send it
+/// with every request.
 pub(super) async fn refuse_method(call: &Call<'_>) -> Result<()> {
     if let Ok(Some(method)) = call.request.head.amz(METHOD)
         && !method.is_empty()
+        && !method.eq_ignore_ascii_case(AES256)
         && call.has_level(FEATURES_LEVEL).await?
     {
         return Err(S3Error::argument(
