@@ -88,7 +88,8 @@ fn example_acl_on_upload() {
     assert_eq!(decide(&policy, ALICE, PutObject, object, &with), Allowed);
     assert_eq!(decide(&policy, ALICE, PutObject, object, &known(&[])), NotAllowed);
     assert_eq!(decide(&policy, BOB, PutObject, object, &with), NotAllowed);
-    assert_eq!(policy.users_named().collect::<Vec<_>>(), ["alice"]);
+    let named: Vec<_> = policy.members_named().map(|(_, member)| member).collect();
+    assert_eq!(named, [&crate::policy::Member::User("alice".to_owned())]);
 }
 
 #[test]
