@@ -35,7 +35,7 @@ pub struct Begun {
 /// was founded later.
 const NUMBERS_A_SECOND_BITS: u32 = 16;
 /// 2020-01-01, in seconds since 1970: from then on numbers are counted.
-const FIRST_SECOND: u64 = 1_577_836_800;
+pub(crate) const FIRST_SECOND: u64 = 1_577_836_800;
 
 /// Where the numbers of a life begin that was founded at `now`: two lives that began with one backup have none in common,
 /// though their epochs may be the same for a while.

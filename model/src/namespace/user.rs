@@ -54,7 +54,7 @@ pub fn create<R: Read>(
 /// A new id in the first account.
 ///
 /// # Errors
-/// `Invalid` when the counter has reached the bits that say the account.
+/// `Invalid` when the epoch has reached the bit that marks the ids of other accounts.
 pub(super) fn mint<R: Read>(step: &mut Step<'_, R>) -> Result<UserId, Stop> {
     let user = UserId(cluster::mint(step, |counters| &mut counters.user)?);
     if step.level >= super::FEATURES_LEVEL && AccountId::of(user) != AccountId::FIRST {

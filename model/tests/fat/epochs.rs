@@ -7,7 +7,9 @@ use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::{Command, Reply, SessionCommand};
 use ullage_model::fat::epoch::begin;
 use ullage_model::fat::query;
-use ullage_model::ids::{CopyId, Epoch, LeaseId, Life, VendorId};
+use ullage_model::ids::{CopyId, Epoch, KekId, LeaseId, Life, UserId, VendorId};
+use ullage_model::namespace::identity::{AccountId, IdentityCommand, IdentityReply, NewKey};
+use ullage_model::namespace::rows::{UserPolicy, WrappedKey};
 use ullage_model::wire::agent::{JudgeRequest, Judgement};
 
 /// 2026-12-22.
@@ -154,4 +156,67 @@ fn a_clock_that_is_behind_makes_no_life_older_than_the_one_before() {
     let second = restored(&first, WallTime(NOW.0 - 3_600_000));
     let life = |world: &World| query::life(&world.rows).unwrap();
     assert!(life(&second).founded > life(&first).founded && life(&second).epoch > life(&first).epoch);
+}
+
+/// Makes a user in `account`, or an account, and answers the id of the user or the root.
+fn make(world: &mut World, account: Option<AccountId>, name: &str) -> UserId {
+    let name = name.to_owned();
+    let key = NewKey {
+        access_key: name.clone(),
+        sealed_secret: WrappedKey {
+            kek: KekId(1),
+            bytes: vec![1; 40].into(),
+        },
+        now: NOW,
+    };
+    let command = match account {
+        Some(account) => IdentityCommand::CreateUser {
+            account,
+            name,
+            policy: UserPolicy::None,
+            key,
+        },
+        None => IdentityCommand::CreateAccount {
+            name,
+            email: None,
+            key,
+        },
+    };
+    let session = world.session();
+    let reply = world.submit(session, SessionCommand::Identity(Box::new(command)));
+    if let Reply::Identity(reply) = &reply
+        && let IdentityReply::Made(id) = **reply
+    {
+        return id;
+    }
+    panic!("{reply:?}")
+}
+
+#[test]
+fn after_a_restore_users_are_in_their_accounts_and_no_number_comes_back() {
+    let mut backup = world();
+    let old = AccountId::of(make(&mut backup, None, "old"));
+    let mut seen = std::collections::BTreeSet::new();
+    for mut life in [
+        restored(&backup, NOW),
+        restored(&backup, WallTime(NOW.0 + 60_000)),
+        backup,
+    ] {
+        let root = make(&mut life, None, "new");
+        assert!(seen.insert(root));
+        for (account, name) in [
+            (AccountId::FIRST, "ann"),
+            (old, "bob"),
+            (AccountId::of(root), "eve"),
+        ] {
+            let user = make(&mut life, Some(account), name);
+            assert_eq!(AccountId::of(user), account);
+            assert!(seen.insert(user));
+        }
+    }
+    // Whatever earlier format levels have minted.
+    assert_eq!(
+        AccountId::of(UserId(Epoch(300).id((1 << 48) - 1))),
+        AccountId::FIRST
+    );
 }

@@ -15,8 +15,8 @@ use ullage_model::rejection::Rejection;
 use ullage_model::wire::metad::{Answer, Query, QueryReply};
 
 const ACCOUNT: AccountId = AccountId(3);
-/// The seventh id, in that account and the second epoch.
-const ID: UserId = UserId(0x0002_0000_3000_0007);
+/// The seventh id, in that account.
+const ID: UserId = UserId(0x8000_0003_0000_0007);
 const NOW: WallTime = WallTime(1_797_928_200_000);
 
 fn account() -> AccountRow {
@@ -63,7 +63,7 @@ fn entity(detail: Detail) -> EntityRow {
 fn rows() {
     assert_eq!(
         (AccountId::of(ID), ACCOUNT.root()),
-        (ACCOUNT, UserId(0x3000_0000))
+        (ACCOUNT, UserId(0x8000_0003_0000_0000))
     );
     check("sample", &account());
     let keys = [(

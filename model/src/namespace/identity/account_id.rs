@@ -1,11 +1,13 @@
 //! The number of an account, and how it is read off a user's id.
 
-use crate::ids::{COUNTER_BITS, UserId};
+use crate::ids::UserId;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Low bits of a [`UserId`] that count; the account's number lies between them and the epoch.
-const SERIAL_BITS: u32 = 28;
+/// Marks the [`UserId`]s of all accounts but the first, whose own are an epoch and a counter as at every format level.
+const LATER_ACCOUNT: u64 = 1 << 63;
+/// Low bits of such an id that count; the account's number lies between them and the mark.
+const SERIAL_BITS: u32 = u32::BITS;
 /// Digits of an account's number, as at Amazon.
 const DIGITS: usize = 12;
 
@@ -19,11 +21,14 @@ impl AccountId {
     /// Of the gateways' root keys, and of all users that were made without naming an account.
     pub const FIRST: Self = Self(0);
     /// Of anonymous callers. No account has this number or a greater one.
-    pub const NOBODY: Self = Self((1 << (COUNTER_BITS - SERIAL_BITS)) - 1);
+    pub const NOBODY: Self = Self(!LATER_ACCOUNT >> SERIAL_BITS);
 
     /// The account of a user or a role.
     #[must_use]
     pub const fn of(user: UserId) -> Self {
+        if user.0 & LATER_ACCOUNT == 0 {
+            return Self::FIRST;
+        }
         Self((user.0 >> SERIAL_BITS) & Self::NOBODY.0)
     }
 
@@ -37,7 +42,10 @@ impl AccountId {
     /// Its root user.
     #[must_use]
     pub fn root(self) -> UserId {
-        UserId(self.min(Self::NOBODY).0 << SERIAL_BITS)
+        match self {
+            Self::FIRST => UserId(0),
+            _ => UserId(LATER_ACCOUNT | (self.min(Self::NOBODY).0 << SERIAL_BITS)),
+        }
     }
 
     /// What S3 calls it: the id of its root user in 64 hexadecimal digits.

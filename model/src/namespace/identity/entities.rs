@@ -155,9 +155,8 @@ pub(super) fn create<R: Read>(
     if new.keys().next().is_some() || new.groups().next().is_some() {
         return Err(Rejection::Invalid("a new user with keys or groups".to_owned()).into());
     }
-    let serial = crate::namespace::user::mint(step)?;
     let row = EntityRow {
-        id: UserId(serial.0 | account.root().0),
+        id: super::numbers::mint(step, account)?,
         revision: 0,
         ..new.clone()
     };

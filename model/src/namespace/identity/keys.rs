@@ -11,6 +11,8 @@ use std::collections::BTreeSet;
 pub(super) const ACCOUNTS: &[u8] = b"Ia";
 /// The root user of the account that was made last.
 pub(super) const LAST_ACCOUNT: &[u8] = b"Ic";
+/// The serial number that was given last in any account but the first.
+pub(super) const LAST_SERIAL: &[u8] = b"Is";
 
 fn join(parts: &[&[u8]]) -> Bytes {
     Bytes::from(parts.concat())

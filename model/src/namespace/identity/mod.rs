@@ -9,6 +9,7 @@ mod accounts;
 mod change;
 mod entities;
 pub(super) mod keys;
+mod numbers;
 mod query;
 mod quota;
 mod rows;
@@ -145,6 +146,7 @@ pub(crate) fn decide<R: Read>(
 ) -> Result<Reply, Stop> {
     let reply = match command {
         IdentityCommand::CreateAccount { name, email, key } => {
+            numbers::skip_lost_accounts(step)?;
             accounts::create(step, name, email.as_deref(), key)
         }
         IdentityCommand::DeleteAccount(account) => accounts::delete(step, *account),
