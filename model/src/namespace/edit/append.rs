@@ -9,6 +9,7 @@ use crate::fat::cluster;
 use crate::ids::{ManifestId, SessionId, VersionId};
 use crate::limits::{EXTENTS_PER_PAGE, LIST_PAGE_KEYS_MAX, PARTS_PER_UPLOAD};
 use crate::namespace::complete::{add_pages, add_parts};
+use crate::namespace::lifecycle::schedule;
 use crate::namespace::outbox::{self, Event};
 use crate::namespace::rows::{Checksum, Content, ManifestRow, ObjectPart, VersionRow};
 use crate::namespace::successor::Target;
@@ -78,18 +79,17 @@ pub(super) fn append<R: Read>(
         order: step.at.index,
         random: new.random,
     };
-    cleared.put(
-        step,
-        VersionRow {
-            version,
-            bytes,
-            etag: new.etag,
-            modified: new.now,
-            checksum: new.checksum.clone(),
-            content,
-            ..old
-        },
-    )?;
+    let row = VersionRow {
+        version,
+        bytes,
+        etag: new.etag,
+        modified: new.now,
+        checksum: new.checksum.clone(),
+        content,
+        ..old
+    };
+    schedule::inherit(step, bucket.bucket, &new.key, &row, &old.content)?;
+    cleared.put(step, row)?;
     let change = outbox::Change {
         key: &new.key,
         version: None,

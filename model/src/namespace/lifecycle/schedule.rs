@@ -1,9 +1,10 @@
 //! Keeps the queue in the commands that change versions and uploads. Whatever can bring a task's time forward must call here; what
 //! only puts it off need not. In a bucket without rules nothing is written.
 
+use super::has_rules;
 use super::judge::Judge;
 use super::queue::{self, Task, VersionRef};
-use super::{has_rules, transition};
+pub(crate) use super::transition::inherit;
 use crate::ids::{BucketId, VersionId};
 use crate::namespace::rows::{UploadRow, VersionEntry, VersionRow};
 use crate::namespace::{keys, version};
@@ -19,7 +20,7 @@ pub(crate) fn version_added<R: Read>(
     key: &str,
     row: &VersionRow,
 ) -> Result<(), StoreError> {
-    transition::inherit(step, bucket, key, row)?;
+    inherit(step, bucket, key, row, &row.content)?;
     version_changed(step, bucket, key, row)
 }
 

@@ -42,17 +42,20 @@ pub(super) fn go_on<R: Read>(step: &mut Step<'_, R>, task: Move, budget: &mut Bu
     version_of(step, &task)?.map_or(Ok(()), |row| advance(step, task, &row, budget))
 }
 
-/// A new version that is a copy of one whose chunks have yet to follow gets a move of its own: the source may go first.
-pub(super) fn inherit<R: Read>(
+/// A new version that has the chunks of `source`, which have yet to follow, gets a move of its own: the version that it was made
+/// of may go first.
+pub(crate) fn inherit<R: Read>(
     step: &mut Step<'_, R>,
     bucket: BucketId,
     key: &str,
     row: &VersionRow,
+    source: &Content,
 ) -> Result<(), StoreError> {
-    if matches!(row.content, Content::Shared(_) | Content::Manifest(_))
+    if matches!(source, Content::Shared(_) | Content::Manifest(_))
         && state::read(step)?.is_some_and(|state| state.moves > 0)
         && let Some(task) = new_move(VersionRef::new(bucket, key, row.version), row)
-        && !moves_like(step, &task, 1)?.is_empty()
+        && let Some(content) = SharedContent::of(source)
+        && !moves(step, content, &row.class, 1)?.is_empty()
     {
         enqueue(step, task, 0)?;
     }
@@ -243,7 +246,7 @@ fn all_agree(rows: &impl Read, task: &Move, budget: &mut Budget) -> Result<bool,
     if others == 0 {
         return Ok(true);
     }
-    let queued = moves_like(rows, task, SHARERS_MAX)?;
+    let queued = moves(rows, task.content, &task.class, SHARERS_MAX)?;
     budget.spend(queued.len() / Budget::READS_PER_UNIT);
     if queued.len() < others {
         return Ok(false);
@@ -261,9 +264,14 @@ fn all_agree(rows: &impl Read, task: &Move, budget: &mut Budget) -> Result<bool,
     Ok(agreeing == others)
 }
 
-/// Row keys of queued moves of the same content to the same class.
-fn moves_like(rows: &impl Read, task: &Move, limit: usize) -> Result<Vec<bytes::Bytes>, StoreError> {
-    let range = KeyRange::prefix(&queue::name_key(&task.content.moves_to(&task.class)));
+/// Row keys of queued moves of `content` to `class`.
+fn moves(
+    rows: &impl Read,
+    content: SharedContent,
+    class: &str,
+    limit: usize,
+) -> Result<Vec<bytes::Bytes>, StoreError> {
+    let range = KeyRange::prefix(&queue::name_key(&content.moves_to(class)));
     queue::row_keys(rows, Column::Uploads, &range, Direction::Forward, limit)
 }
 

@@ -1,15 +1,16 @@
 //! Chunks follow their versions into other classes, and nobody who shares them loses a copy.
 
 use super::{ETAG, ROOT, Store, rule, wrapped_key};
-use crate::support::{STANDARD, blob, chunk, class};
+use crate::support::{HDD, STANDARD, blob, chunk, class};
 use ullage_model::command::{
-    Body, Command, CompleteSlice, CompleteUpload, Conditions, CopyObject, CopyPart, CopySource, ListedPart,
-    Reply, SessionCommand,
+    Body, Command, CompleteSlice, CompleteUpload, Conditions, CopyObject, CopyPart, CopySource,
+    FinalizeObject, ListedPart, Reply, SessionCommand,
 };
 use ullage_model::fat::account::DAY_MS;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{ClassRow, CopyState, StoredChunk};
-use ullage_model::limits::{CHUNK_BYTES_MIN as MIB, CHUNKS_PER_SLICE};
+use ullage_model::limits::{CHUNK_BYTES_MIN as MIB, CHUNKS_PER_SLICE, LEASE_MS};
+use ullage_model::namespace::edit::{Append, EditCommand};
 use ullage_model::namespace::lifecycle::{Rule, When};
 use ullage_model::namespace::rows::{Metadata, VersionEntry, VersionRow, Versioning};
 use ullage_model::step::ReadRows;
@@ -277,4 +278,57 @@ fn an_object_skips_what_is_overdue_and_never_goes_back() {
             (1, transitioned)
         );
     }
+}
+
+#[test]
+fn chunks_that_have_yet_to_follow_do_so_after_an_append() {
+    let mut store = with_source(300);
+    store.set_rules(&[to("THREE", "", 1)]);
+    store.after(0);
+    store.pass(2 * DAY_MS);
+    assert!(store.step());
+    assert!(store.chunks(STANDARD, 2) > 0);
+    let vendors = ["v3", "v4", "v5"].map(|name| store.world.vendor(name, name, 1 << 32));
+    let Reply::Lease { lease, .. } = store.submit(SessionCommand::Allocate {
+        class: "THREE".to_owned(),
+        rows: vendors.map(|vendor| (vendor, HDD.to_owned(), 1 << 30)).into(),
+        duration_ms: LEASE_MS,
+    }) else {
+        panic!("no lease")
+    };
+    let class = query::class(&store.world.rows, "THREE").unwrap().unwrap();
+    let finalize = FinalizeObject {
+        actor: ROOT,
+        bucket: store.bucket(),
+        key: "source".to_owned(),
+        conditions: Conditions::default(),
+        random: 1,
+        now: store.now(),
+        etag: ETAG,
+        checksum: None,
+        class: class.name.clone(),
+        metadata: Metadata::default(),
+        body: Body::Chunks {
+            blob: blob(store.session, 0),
+            plaintext_bytes: MIB,
+            chunk_bytes: MIB,
+            first: 0,
+            chunks: vec![chunk(lease, 0, MIB, &vendors)],
+            key: wrapped_key(),
+            class: (class.name, class.settings_version),
+        },
+    };
+    let append = Append {
+        to: store.current("source").version,
+        finalize,
+        checksum: None,
+    };
+    store.submit(SessionCommand::Edit(Box::new(EditCommand::Append(Box::new(
+        append,
+    )))));
+    store.after(0);
+    assert_eq!(
+        (store.chunks("THREE", 2), store.status().transitions_pending),
+        (300, 0)
+    );
 }
