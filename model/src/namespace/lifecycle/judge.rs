@@ -106,13 +106,22 @@ impl Judge {
         if self.rules.matching(subject).next().is_none() || outbox::is_pending(&row.metadata) {
             return Ok(Fate::default());
         }
-        if version::live(rows, self.bucket, key)?.is_some_and(|live| live.version == row.version) {
-            return Ok(self.current(subject, row));
+        let mut fate =
+            if version::live(rows, self.bucket, key)?.is_some_and(|live| live.version == row.version) {
+                self.current(subject, row)
+            } else {
+                let place = self.superseded(rows, key, row.version)?;
+                place
+                    .map(|place| self.noncurrent(subject, row, place))
+                    .unwrap_or_default()
+            };
+        if outbox::awaits_resync(rows, self.bucket, &row.metadata)? {
+            // Put off day by day: the end of the bucket's replication changes no version.
+            fate.expires = fate
+                .expires
+                .map(|due| due.max(self.clock.after(self.clock.day.0)));
         }
-        let place = self.superseded(rows, key, row.version)?;
-        Ok(place
-            .map(|place| self.noncurrent(subject, row, place))
-            .unwrap_or_default())
+        Ok(fate)
     }
 
     /// No lock keeps a current version from expiring: where there are locks it only gets a delete marker.

@@ -24,6 +24,7 @@ pub(crate) use config::{check_suspension, forget_bucket, notifies};
 pub use queue::{ENTRIES_PER_PAGE, Entry, Notice, Outcome, QueueRow, TEXT_BYTES_MAX, Transfer, Work};
 pub use record::{Change, Event, Origin, ROWS_PER_RECORD, Requested};
 pub(crate) use record::{after, record};
+pub(crate) use replica::awaits_resync;
 pub use replica::{ObjectReplication, Replica, ReplicaState, is_pending};
 pub use resync::{Resync, ResyncRow};
 pub use target::{Endpoint, QUEUE_LIMIT_MAX, TARGETS_MAX, Target, TargetId, TargetRow};

@@ -5,7 +5,7 @@ use super::{
     Change, DESTINATIONS_MAX, Entry, Event, Outcome, ReplicationRule, TargetId, Transfer, Work, config,
     queue, target,
 };
-use crate::ids::VersionName;
+use crate::ids::{BucketId, VersionName};
 use crate::namespace::encryption::ObjectEncryption;
 use crate::namespace::grants::{Grantee, Permission};
 use crate::namespace::rows::{BucketRow, Metadata, VersionEntry};
@@ -59,6 +59,26 @@ pub fn is_pending(metadata: &Metadata) -> bool {
     replicas(metadata)
         .iter()
         .any(|it| matches!(it.state, ReplicaState::Pending(_)))
+}
+
+/// Whether a version's replication has failed at a target that an enabled rule of its bucket still names.
+pub(crate) fn awaits_resync(
+    rows: &impl Read,
+    bucket: BucketId,
+    metadata: &Metadata,
+) -> Result<bool, StoreError> {
+    for failed in replicas(metadata)
+        .iter()
+        .filter(|it| it.state == ReplicaState::Failed)
+    {
+        if config::replication(rows, bucket)?
+            .iter()
+            .any(|rule| rule.target == failed.target)
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn replicas(metadata: &Metadata) -> &[Replica] {

@@ -4,9 +4,13 @@ use super::{HOUR_MS, ROOT, START, Store, expire, expire_noncurrent, rule};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::account::DAY_MS;
+use ullage_model::namespace::identity::AccountId;
 use ullage_model::namespace::lifecycle::{Day, Rule, Task};
 use ullage_model::namespace::lock::{LockChange, Mode, Removal, Retention};
-use ullage_model::namespace::outbox::{ObjectReplication, Replica, ReplicaState, TargetId};
+use ullage_model::namespace::outbox::{
+    Configuration, Endpoint, ObjectReplication, OutboxCommand, Replica, ReplicaState, ReplicationRule, Rules,
+    TargetId, TargetRow,
+};
 use ullage_model::namespace::rows::{VersionEntry, Versioning};
 use ullage_model::namespace::{FEATURES_LEVEL, upload, version};
 use ullage_model::step::{At, ReadRows, Step};
@@ -136,6 +140,63 @@ fn a_version_stays_until_it_is_replicated() {
     assert_eq!(store.versions("key").len(), 2);
     set_replica(&mut store, "key", ReplicaState::Completed);
     store.after(0);
+    assert_eq!(store.versions("key").len(), 1);
+}
+
+#[test]
+fn a_version_whose_replication_has_failed_stays_while_the_bucket_is_replicated() {
+    let mut store = Store::new(Versioning::Enabled);
+    let row = TargetRow {
+        name: "far".to_owned(),
+        account: AccountId::FIRST,
+        url: String::new(),
+        endpoint: Endpoint::S3 {
+            bucket: String::new(),
+            region: String::new(),
+            access_key: String::new(),
+        },
+        secret: None,
+        authorities: None,
+        queue_limit: 1,
+    };
+    store.submit(SessionCommand::Outbox(Box::new(OutboxCommand::AddTarget {
+        row,
+        replace: false,
+    })));
+    let targets = store
+        .world
+        .rows
+        .rows::<TargetRow>(Column::System, &KeyRange::prefix(b"Ot"), 1);
+    let target = TargetId(u64::from_be_bytes(*targets.unwrap()[0].0.last_chunk().unwrap()));
+    let replicate = |store: &mut Store, is_enabled| {
+        let rule = ReplicationRule {
+            is_enabled,
+            target,
+            prefix: String::new(),
+            tags: Vec::new(),
+            delete_markers: false,
+            class: None,
+            kms_key: None,
+        };
+        store.submit(SessionCommand::Outbox(Box::new(OutboxCommand::Configure {
+            actor: ROOT,
+            bucket: store.bucket(),
+            configuration: Configuration {
+                rules: Rules::Replication(vec![rule]),
+                document: String::new(),
+            },
+            test: None,
+        })));
+    };
+    replicate(&mut store, true);
+    store.set_rules(&[expire_noncurrent(1, None)]);
+    for key in ["fills the queue", "key", "key"] {
+        store.put(key);
+    }
+    store.after(9 * DAY_MS);
+    assert_eq!(store.versions("key").len(), 2);
+    replicate(&mut store, false);
+    store.after(DAY_MS);
     assert_eq!(store.versions("key").len(), 1);
 }
 
