@@ -350,3 +350,13 @@ async fn a_cluster_that_is_not_upgraded_says_so() {
         .await
         .expect_error(501, "NotImplemented");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_post_with_the_content_type_of_a_form_reserves_too() {
+    let gateway = start().await;
+    let form = [("content-type", "application/x-www-form-urlencoded")];
+    user(&gateway, "anna")
+        .send("POST", "/?ullage-reservation&size=1MiB&for=1h", &form, b"")
+        .await
+        .expect(200);
+}

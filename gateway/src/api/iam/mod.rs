@@ -108,7 +108,7 @@ impl Service {
     }
 }
 
-/// Whether a request is for IAM or STS. S3 has no such requests at `/`.
+/// Whether a request is for IAM or STS. Those for reservations are at `/` too, and some clients call every POST a form.
 pub(crate) fn is_asked(head: &Head<'_>) -> bool {
     let has_form = || {
         let kind = head.header("content-type").ok().flatten().unwrap_or_default();
@@ -116,6 +116,7 @@ pub(crate) fn is_asked(head: &Head<'_>) -> bool {
             .starts_with("application/x-www-form-urlencoded")
     };
     head.level() == Level::Service
+        && !head.has_parameter("ullage-reservation")
         && match *head.method() {
             Method::POST => head.has_parameter("Action") || has_form(),
             Method::GET => head.has_parameter("Action"),
