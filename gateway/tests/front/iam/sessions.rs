@@ -257,3 +257,35 @@ async fn a_token_counts_with_its_own_keys_in_its_time_and_never_as_the_clusters_
         .expect(200);
     assert_eq!(session.put("/attic/key").await, 403);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_session_of_the_root_keys_reaches_no_reservation_of_others() {
+    let (gateway, root) = start().await;
+    account(&gateway, "acme").await;
+    let session = root.gets("GetSessionToken").await;
+    let client = crate::client::Client::new(gateway.s3, "s3", &session.access, &session.secret);
+    for (owner, expected) in [
+        (Keys::new(&gateway, "acme", SECRET), [403; 4]),
+        (root, [200, 200, 200, 204]),
+    ] {
+        let made = owner
+            .send("s3", "POST", "/?ullage-reservation&size=1MiB&for=1h", "")
+            .await;
+        let id = made.expect(200).element("Id").expect("an id");
+        let headers = [
+            ("x-amz-security-token", session.token.as_deref().expect("a token")),
+            ("x-ullage-reservation", id.as_str()),
+        ];
+        let mut statuses = vec![
+            client
+                .send("PUT", "/cellar/key", &headers, &vec![1; 100_000])
+                .await
+                .status,
+        ];
+        for (method, more) in [("GET", ""), ("POST", "&for=2h"), ("DELETE", "")] {
+            let target = format!("/?ullage-reservation&id={id}{more}");
+            statuses.push(session.send("s3", method, &target, "").await.status);
+        }
+        assert_eq!(statuses, expected);
+    }
+}

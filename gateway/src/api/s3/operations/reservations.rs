@@ -164,14 +164,15 @@ async fn create(call: &Call<'_>, wanted: &Wanted) -> Result<Reply> {
 }
 
 async fn extend(call: &Call<'_>, extension: &Extension) -> Result<Reply> {
-    let (user, id) = (call.account()?, extension.reservation);
+    let id = extension.reservation;
+    let user = call.user_for(id).await?;
     let extended = call.store.extend_reservation(user, id, extension.life_ms);
     extended.await.map_err(error)?;
     show(call, id).await
 }
 
 async fn show(call: &Call<'_>, id: ReservationId) -> Result<Reply> {
-    let shown = reservations::show(call.store, call.account()?, id).await;
+    let shown = reservations::show(call.store, call.user_for(id).await?, id).await;
     shown.map(|shown| reservation(&shown)).map_err(error)
 }
 
@@ -183,7 +184,7 @@ async fn list(call: &Call<'_>) -> Result<Reply> {
 }
 
 async fn give_back(call: &Call<'_>, id: ReservationId) -> Result<Reply> {
-    let returned = call.store.return_reservation(call.account()?, id).await;
+    let returned = call.store.return_reservation(call.user_for(id).await?, id).await;
     returned.map(|()| deleted()).map_err(error)
 }
 
