@@ -193,6 +193,11 @@ impl Metad {
         read(&self.state.lock().unwrap().rows)
     }
 
+    /// Writes a row that many commands would take long to reach.
+    pub fn plant(&self, change: ullage_model::store::Change) {
+        self.state.lock().unwrap().rows.apply([change]);
+    }
+
     pub fn check_invariants(&self) {
         self.read(|rows| invariants::check(rows).unwrap());
     }

@@ -6,6 +6,7 @@ use crate::fat::cluster;
 use crate::ids::{BucketId, UserId};
 use crate::limits::{BUCKET_NAME_BYTES_MAX, BUCKETS_PER_USER, NAME_BYTES_MAX};
 use crate::namespace::grants;
+use crate::namespace::identity::AccountId;
 use crate::namespace::rows::{BucketAccess, BucketRow, BucketUsageRow, Quota, Share, Versioning};
 use crate::namespace::{authority, document, features, keys, lock};
 use crate::rejection::Rejection;
@@ -49,7 +50,11 @@ pub fn create<R: Read>(step: &mut Step<'_, R>, actor: Actor, new: &NewBucket<'_>
         .into());
     }
     let made = made_by(step, actor.user)?;
-    if made >= BUCKETS_PER_USER {
+    let counted = match limited_account(step.level, actor.user) {
+        Some(account) => made_in(step, account)?,
+        None => made,
+    };
+    if counted >= BUCKETS_PER_USER {
         return Err(Rejection::TooManyBuckets.into());
     }
     let bucket = BucketId(cluster::mint(step, |counters| &mut counters.bucket)?);
@@ -212,6 +217,32 @@ pub(crate) fn made_by(rows: &impl Read, user: UserId) -> Result<u64, StoreError>
         Some(bytes) => number(&bytes),
         None => Ok(0),
     }
+}
+
+/// The account whose users and roles have the limits of one user together, since it makes them itself. Users of the first account
+/// have their own.
+pub(crate) fn limited_account(level: u32, user: UserId) -> Option<AccountId> {
+    Some(AccountId::of(user)).filter(|account| level >= super::FEATURES_LEVEL && *account != AccountId::FIRST)
+}
+
+/// Buckets of an account. Whoever made one that is still there has a row that counts them, with its id at the end of the key.
+pub(crate) fn made_in(rows: &impl Read, account: AccountId) -> Result<u64, StoreError> {
+    let sample = keys::bucket_count(account.root());
+    let prefix = &sample[..sample.len() - size_of::<u64>()];
+    let mut counts = Vec::new();
+    rows.scan(
+        Column::Buckets,
+        &KeyRange::prefix(prefix),
+        Direction::Forward,
+        &mut |key, value| {
+            match number(&key[prefix.len()..]) {
+                Ok(creator) if AccountId::of(UserId(creator)) != account => {}
+                creator => counts.push(creator.and_then(|_| number(value))),
+            }
+            ControlFlow::Continue(())
+        },
+    )?;
+    counts.into_iter().sum()
 }
 
 fn count<R: Read>(step: &mut Step<'_, R>, user: UserId, made: u64) {

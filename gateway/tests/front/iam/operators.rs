@@ -3,8 +3,9 @@
 use super::{Answer, FIRST, Gateway, Keys, SECRET, account, allow, policy, start};
 use serde_json::{Value, json};
 use std::ops::ControlFlow;
-use ullage_model::namespace::query;
-use ullage_model::store::{Column, Direction, KeyRange, Read as _};
+use ullage_model::limits::{BUCKETS_PER_USER, RESERVATIONS_PER_USER};
+use ullage_model::namespace::{keys, query};
+use ullage_model::store::{Change, Column, Direction, KeyRange, Read as _};
 use ullage_model::wire::metad::{Answer as Told, Query};
 
 /// A request of the admin API whose document has a key pair.
@@ -208,4 +209,30 @@ async fn a_user_of_before_the_upgrade_keeps_its_rights_and_gains_none() {
     root.does("DeleteUserPolicy UserName=Jo+Doe PolicyName=ullage-user-policy")
         .await;
     assert_eq!(new.put("/attic/key").await, 403);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_account_gets_no_more_buckets_or_reservations_by_making_users() {
+    let (gateway, root) = start().await;
+    let (number, _) = account(&gateway, "acme").await;
+    let acme = Keys::new(&gateway, "acme", SECRET);
+    let ann = acme.user("ann", &[allow("s3:*", "*")]).await;
+    gateway.metad.plant(Change {
+        column: Column::Buckets,
+        key: keys::bucket_count(number.root()),
+        value: Some((BUCKETS_PER_USER - 1).to_be_bytes().to_vec().into()),
+    });
+    assert_eq!(acme.put("/last").await, 200);
+    let reserve = async |who: &Keys| {
+        who.send("s3", "POST", "/?ullage-reservation&size=1&for=1h", "")
+            .await
+            .status
+    };
+    for _ in 0..RESERVATIONS_PER_USER {
+        assert_eq!(reserve(&acme).await, 200);
+    }
+    assert_eq!((ann.put("/more").await, reserve(&ann).await), (400, 400));
+    assert_eq!((root.put("/other").await, reserve(&root).await), (200, 200));
+    acme.send("s3", "DELETE", "/last", "").await.expect(204);
+    assert_eq!(ann.put("/more").await, 200);
 }

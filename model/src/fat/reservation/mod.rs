@@ -23,6 +23,7 @@ use crate::limits::{
     BUCKET_BYTES_MAX, ENDED_RESERVATION_KEPT_MS, RESERVATION_MS_MAX, RESERVATION_MS_MIN, RESERVATIONS_KEPT,
     RESERVATIONS_MAX, RESERVATIONS_PER_TICK, RESERVATIONS_PER_USER, VENDORS_PER_RESERVATION,
 };
+use crate::namespace::bucket::limited_account;
 use crate::rejection::{self, Rejection, ReservationProblem};
 use crate::step::{Step, Stop};
 use crate::store::{Column, Read, StoreError};
@@ -116,7 +117,11 @@ pub fn make<R: Read>(
 fn make_place<R: Read>(step: &mut Step<'_, R>, owner: UserId) -> Result<(), Stop> {
     let all = query::reservations(step)?;
     let live = all.iter().filter(|row| row.ended.is_none());
-    let of_owner = live.clone().filter(|row| row.owner == owner).count();
+    let counted_for = |user| limited_account(step.level, user).map_or(user, |account| account.root());
+    let of_owner = live
+        .clone()
+        .filter(|row| counted_for(row.owner) == counted_for(owner))
+        .count();
     if of_owner >= RESERVATIONS_PER_USER {
         let words = format!(
             "{RESERVATIONS_PER_USER} reservations are the most that a user has at a time: return one that is not needed"

@@ -5,13 +5,12 @@ use super::{
     entities, keys, quota,
 };
 use crate::namespace::rows::{ROOT_USER, UserPolicy};
-use crate::namespace::{bounds, keys as bucket_keys, user};
+use crate::namespace::{bounds, bucket, user};
 use crate::rejection::Rejection;
 use crate::step::{ReadRows, Step, Stop};
-use crate::store::{Column, Direction, KeyRange, Read, StoreError};
+use crate::store::{Column, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use std::ops::ControlFlow;
 
 /// How an account is named.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,7 +105,7 @@ pub(super) fn create<R: Read>(
 /// Entities go in the order of their kinds, so that none that is left names one that is gone.
 pub(super) fn delete<R: Read>(step: &mut Step<'_, R>, account: AccountId) -> Result<IdentityReply, Stop> {
     let row = later_account(step, account)?;
-    if has_buckets(step, account)? {
+    if bucket::made_in(step, account)? > 0 {
         return Err(IdentityProblem::InUse("delete the account's buckets".to_owned()).into());
     }
     crate::namespace::grants::forget_account(step, account);
@@ -168,24 +167,4 @@ fn later_account(rows: &impl Read, account: AccountId) -> Result<AccountRow, Sto
 
 fn entries(row: &AccountRow) -> impl Iterator<Item = Bytes> {
     std::iter::once(keys::account_by_name(&row.name)).chain(row.email.as_deref().map(keys::account_by_email))
-}
-
-/// Whoever made a bucket that is still there has a row that counts them, with its id at the end of the key.
-fn has_buckets(rows: &impl Read, account: AccountId) -> Result<bool, StoreError> {
-    let sample = bucket_keys::bucket_count(ROOT_USER);
-    let prefix = &sample[..sample.len() - size_of::<u64>()];
-    let mut creators = Vec::new();
-    rows.scan(
-        Column::Buckets,
-        &KeyRange::prefix(prefix),
-        Direction::Forward,
-        &mut |key, _| {
-            creators.push(keys::id(&key[prefix.len()..]).map(AccountId::of));
-            ControlFlow::Continue(())
-        },
-    )?;
-    Ok(creators
-        .into_iter()
-        .collect::<Result<Vec<_>, _>>()?
-        .contains(&account))
 }
