@@ -2,9 +2,9 @@
 //! an allow of the caller's or of the resource's is enough; across accounts, and for a role's trust, both sides must allow.
 
 use super::action::Act;
-use super::document::{Effect, Policy, Statement};
-use super::key::Facts;
-use super::principal::{Principal, Reach};
+use super::document::{Effect, Policy, Statement, Whom};
+use super::key::{ConditionKey, Fact, Facts};
+use super::principal::{Named, Principal, Reach};
 use std::cell::Cell;
 use std::sync::Arc;
 use ullage_model::namespace::identity::AccountId;
@@ -105,6 +105,18 @@ pub fn may_be_allowed(ask: &Ask<'_>, policies: Policies<'_>) -> bool {
     !is_denied && pass.allows()
 }
 
+#[derive(Debug)]
+struct WithoutUsername<'a>(&'a dyn Facts);
+
+impl Facts for WithoutUsername<'_> {
+    fn fact(&self, key: &ConditionKey) -> Fact<'_> {
+        match key {
+            ConditionKey::Username => Fact::Absent,
+            _ => self.0.fact(key),
+        }
+    }
+}
+
 /// One pass over the statements, with one assumption about conditions that are not known yet.
 struct Pass<'a> {
     ask: &'a Ask<'a>,
@@ -185,8 +197,28 @@ impl<'a> Pass<'a> {
         closest
     }
 
+    /// Every account chooses its users' names. So in a statement about everybody, the name of another account's user opens nothing.
     fn applies(&self, statement: &Statement) -> bool {
-        statement.is_about(self.ask).unwrap_or_else(|| {
+        let with_name = self.applies_to(self.ask, statement);
+        let is_guest = !self.policies.restricted
+            && matches!(self.ask.principal, Principal::User { account, .. } if *account != self.policies.account);
+        if !is_guest
+            || !matches!(&statement.principals, Whom::These(whom) if whom.contains(&Named::Everybody))
+        {
+            return with_name;
+        }
+        let nameless = Ask {
+            facts: &WithoutUsername(self.ask.facts),
+            ..*self.ask
+        };
+        match statement.effect {
+            Effect::Allow => with_name && self.applies_to(&nameless, statement),
+            Effect::Deny => with_name || self.applies_to(&nameless, statement),
+        }
+    }
+
+    fn applies_to(&self, ask: &Ask<'_>, statement: &Statement) -> bool {
+        statement.is_about(ask).unwrap_or_else(|| {
             self.met_unknown.set(true);
             self.unknown_holds
         })

@@ -250,3 +250,28 @@ async fn what_older_gateways_cannot_read_waits_for_the_upgrade() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_user_name_in_a_statement_about_everybody_lets_in_no_namesake_of_another_account() {
+    let accounts = Accounts::start().await;
+    let by_name = |whom: &str, effect: &str, operator: &str| {
+        let mut statement = allow(whom);
+        statement["Effect"] = effect.into();
+        statement["Condition"] = json!({operator: {"aws:username": "admin"}});
+        statement
+    };
+    let mut homes = allow("*");
+    homes["Resource"] = "arn:aws:s3:::shared/${aws:username}/*".into();
+    for (statements, of_guest) in [
+        (homes, 403),
+        (by_name("*", "Allow", "StringEquals"), 403),
+        (by_name("*", "Allow", "StringNotEquals"), 403),
+        (json!([allow("*"), by_name("*", "Deny", "StringNotEquals")]), 403),
+        (by_name(&accounts.guest.to_string(), "Allow", "StringEquals"), 200),
+    ] {
+        accounts.put_policy("shared", statements).await.expect(204);
+        for (who, status) in [("owner-admin", 200), ("guest-admin", of_guest)] {
+            accounts.check(who, "PUT /shared/admin/key", &[], status).await;
+        }
+    }
+}
