@@ -190,6 +190,9 @@ async fn who_renames_must_be_allowed_to_read_delete_and_store() {
     .expect(200);
     for (denied, key, status) in [
         ("GetObject", "a", 403),
+        ("GetObjectTagging", "a", 403),
+        ("RenameObject", "a", 403),
+        ("Rename*", "b", 403),
         ("DeleteObject", "a", 403),
         ("PutObject", "b", 403),
         ("PutObjectTagging", "b", 403),
@@ -199,10 +202,11 @@ async fn who_renames_must_be_allowed_to_read_delete_and_store() {
         let policy = json!({"Version": "2012-10-17", "Statement": [
             {"Effect": "Allow", "Action": "s3:*", "Resource": "*"},
             {"Effect": "Deny", "Action": format!("s3:{denied}"), "Resource": format!("arn:aws:s3:::cellar/{key}")}]});
-        user(&gateway, denied, policy).await;
+        let name = denied.trim_end_matches('*');
+        user(&gateway, name, policy).await;
         let answer = send_as(
             &gateway,
-            denied,
+            name,
             "PUT",
             "/cellar/b?renameObject",
             &[("x-amz-rename-source", "a")],
@@ -292,4 +296,50 @@ async fn edits_that_cannot_be_change_nothing() {
     append(&gateway, "log", 3, "x").await.expect(501);
     rename(&gateway, "log", "other", &[]).await.expect(501);
     assert_eq!(get(&gateway, "log").await.text(), "log");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn who_appends_must_be_allowed_the_tags_and_grants_that_its_bytes_get() {
+    let gateway = cellar(&[]).await;
+    for (name, action, status) in [
+        ("storer", "s3:PutObject", 403),
+        ("publisher", "s3:PutObject*", 200),
+    ] {
+        let policy = json!({"Statement": {"Effect": "Allow", "Action": action, "Resource": "*"}});
+        user(&gateway, name, policy).await;
+        for (header, status) in [
+            (("x-amz-acl", "private"), 200),
+            (("x-amz-acl", "public-read"), status),
+            (("x-amz-tagging", "checked=yes"), status),
+        ] {
+            put(&gateway, "log", &[header], "a").await.expect(200);
+            let offset = [("x-amz-write-offset-bytes", "1")];
+            let answer = send_as(&gateway, name, "PUT", "/cellar/log", &offset, "b").await;
+            assert_eq!(answer.status, status, "{name}: {header:?}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn who_may_list_a_prefix_alone_can_rename_within_it() {
+    let gateway = cellar(&["team/old/a"]).await;
+    let policy = super::access::TEAM.replace("private", "cellar");
+    user(
+        &gateway,
+        "team",
+        serde_json::from_str::<serde_json::Value>(&policy).unwrap(),
+    )
+    .await;
+    let headers = [("x-amz-rename-source", "team/old/"), PREFIX];
+    send_as(
+        &gateway,
+        "team",
+        "PUT",
+        "/cellar/team/new/?renameObject",
+        &headers,
+        "",
+    )
+    .await
+    .expect(200);
+    assert_eq!(keys(&gateway).await, ["team/new/a"]);
 }

@@ -186,3 +186,17 @@ async fn requesters_who_pay_must_say_so() {
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_is_appended_does_not_become_a_guests_to_read() {
+    let accounts = Accounts::start().await;
+    accounts.invite().await;
+    accounts.check("guest", "PUT /shared/log", &[], 200).await;
+    for (who, status) in [("owner", 403), ("guest-admin", 200)] {
+        let from_start = [("x-amz-write-offset-bytes", "0")];
+        accounts
+            .send(who, "PUT /shared/log", &from_start, "line")
+            .await
+            .expect(status);
+    }
+}

@@ -2,9 +2,10 @@
 
 use super::encryption;
 use super::read::{WHOLE, object_name};
-use super::rename::require_editable;
+use super::rename::{needs_to_store, require_editable};
 use super::write::{DEFAULT_CHECKSUM, PutObject, md5_of, put_whole};
 use crate::api::s3::answer::StoredAnswer;
+use crate::api::s3::call::authorize::Caller;
 use crate::api::s3::call::convert::{etag, object_checksum, row_checksum, row_object_checksum};
 use crate::api::s3::call::errors::{s3_error, write_error};
 use crate::api::s3::call::{Body, Call, quota};
@@ -18,7 +19,7 @@ use crate::data::get::Object;
 use crate::data::put::Upload;
 use crate::data::put::finalize::ObjectFinish;
 use crate::data::put::plan::PutRequest;
-use crate::data::settings::bucket_ref;
+use crate::data::settings::{Bucket, bucket_ref};
 use crate::data::store::edit::AppendFinish;
 use crate::data::store::encryption::Sealing;
 use crate::kek::ObjectKey;
@@ -71,6 +72,13 @@ pub(super) async fn append(
         None => return Err(ErrorCode::NoSuchKey.into()),
         Some(object) if object.version.bytes != offset => return Err(ErrorCode::InvalidWriteOffset.into()),
         Some(object) => {
+            allow(
+                call,
+                &call.caller,
+                &bucket,
+                &request.key,
+                &object.version.metadata,
+            )?;
             check_request(request, &object.version, added)?;
             encryption::check_not_blocked(&bucket, request.options.encryption.customer_key())?;
             quota::check(call, &bucket, &request.key, Some(size)).await?;
@@ -93,6 +101,24 @@ async fn create(call: &Call<'_>, body: Body<'_>, request: &PutObject) -> Result<
             ErrorCode::PreconditionFailed => ErrorCode::InvalidWriteOffset.into(),
             _ => error,
         })
+}
+
+/// The new bytes get the object's owner, tags and grants, so the caller must be allowed to store an object with those.
+fn allow(call: &Call<'_>, caller: &Caller, bucket: &Bucket, key: &str, object: &Metadata) -> Result<()> {
+    if !caller.is_root()
+        && bucket
+            .other_owner(object)
+            .is_some_and(|owner| caller.account() != Some(owner))
+    {
+        return Err(S3Error::new(
+            ErrorCode::AccessDenied,
+            "Access Denied: the object belongs to another account, which could read what is appended. Replace it instead.",
+        ));
+    }
+    let needs = needs_to_store(&bucket.name, key, object, None);
+    needs
+        .iter()
+        .try_for_each(|need| call.require(caller, bucket, need))
 }
 
 /// Refuses what the object would not get. Content-Type and its like are ignored: clients send them unasked.
@@ -230,6 +256,7 @@ impl Upload for Appending<'_> {
         let digests = self.body.digests()?;
         if stale {
             let (caller, bucket) = self.call.decide_anew(&self.request.bucket).await?;
+            allow(self.call, &caller, &bucket, &self.request.key, &self.old.metadata)?;
             self.settings = (caller.actor, bucket_ref(&bucket));
         }
         let checksum = digests.checksum.as_ref();

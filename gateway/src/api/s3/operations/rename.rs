@@ -1,6 +1,7 @@
 //! RenameObject, of one object or of all under a prefix. Conditions and policies are judged here on what was read; the command is
 //! refused if any of that has changed, and then all is read and judged again.
 
+use super::asked_acl::is_owners_alone;
 use super::copy_source::{conditions_named, made};
 use super::operation::Here::Partly;
 use super::operation::{Handler, Operation, Work, answer_bodiless};
@@ -25,7 +26,7 @@ use std::sync::Arc;
 use ullage_model::limits::KEY_BYTES_MAX;
 use ullage_model::namespace::FEATURES_LEVEL;
 use ullage_model::namespace::edit::{EditProblem, RENAMES_MAX, Rename, Renamed, fingerprint};
-use ullage_model::namespace::rows::{CannedAcl, VersionRow, Versioning};
+use ullage_model::namespace::rows::{Metadata, VersionRow, Versioning};
 use ullage_model::rejection::Rejection;
 use ullage_model::wire::metad::ListRequest;
 
@@ -129,6 +130,30 @@ pub(super) async fn require_editable(call: &Call<'_>, bucket: &Bucket, what: &st
     }
 }
 
+/// What it takes to store an object with the tags and grants of `like`.
+pub(super) fn needs_to_store(
+    bucket: &str,
+    key: &str,
+    like: &Metadata,
+    copy_source: Option<String>,
+) -> Vec<Need> {
+    let tags = Tags(like.tags.clone());
+    let stored = Stored {
+        bucket,
+        key,
+        tags: Some(&tags),
+        copy_source,
+    };
+    let mut needs = stored.needs();
+    if !is_owners_alone(like.grants()) {
+        needs.push(Need {
+            action: Action::PutObjectAcl,
+            ..needs[0].clone()
+        });
+    }
+    needs
+}
+
 async fn rename(call: &Call<'_>, request: &RenameObject) -> Result<Reply> {
     made(
         call,
@@ -205,7 +230,8 @@ impl Renaming<'_> {
         if !self.request.is_prefix {
             return Ok(vec![from.clone()]);
         }
-        let listing = Need::bucket(Action::ListBucket, &self.bucket.name);
+        let mut listing = Need::bucket(Action::ListBucket, &self.bucket.name);
+        listing.details.prefix = Some(from.clone());
         self.call
             .require(&self.caller, &self.bucket, &listing)
             .map_err(PutError::Refused)?;
@@ -246,7 +272,8 @@ impl Renaming<'_> {
         })
     }
 
-    /// The caller must be allowed all that a copy with the same tags and grants, and a delete, would need.
+    /// The caller must be allowed all that a copy with the same tags and grants, and a delete, would need, and not be denied
+    /// `s3:RenameObject`.
     fn allow(&self, from: &str, to: &str, source: &VersionRow) -> Result<()> {
         let (call, bucket, metadata) = (self.call, &self.bucket.name, &source.metadata);
         call.require_of(
@@ -255,18 +282,17 @@ impl Renaming<'_> {
             &Need::version(READ, bucket, from, None),
             metadata,
         )?;
-        let tags = Tags(metadata.tags.clone());
-        let mut needs = Stored {
-            bucket,
-            key: to,
-            tags: Some(&tags),
-            copy_source: Some(format!("{bucket}/{from}")),
+        if !metadata.tags.is_empty() {
+            let actions = (Action::GetObjectTagging, Action::GetObjectVersionTagging);
+            let read = Need::version(actions, bucket, from, None);
+            call.require_of(&self.caller, &self.bucket, &read, metadata)?;
         }
-        .needs();
+        for key in [from, to] {
+            let rename = Need::object(Action::RenameObject, bucket, key);
+            call.require_not_denied(&self.caller, &self.bucket, &rename)?;
+        }
+        let mut needs = needs_to_store(bucket, to, metadata, Some(format!("{bucket}/{from}")));
         needs.push(Need::version(DELETE, bucket, from, None));
-        if metadata.acl != CannedAcl::Private || metadata.extras().grants.is_some() {
-            needs.push(Need::object(Action::PutObjectAcl, bucket, to));
-        }
         needs
             .iter()
             .try_for_each(|need| call.require(&self.caller, &self.bucket, need))

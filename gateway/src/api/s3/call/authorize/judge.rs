@@ -58,6 +58,17 @@ impl Case<'_> {
         }
     }
 
+    /// Whether a statement denies it, whatever is granted.
+    pub(super) fn is_denied(&self) -> bool {
+        let ask = Ask {
+            principal: &self.caller.principal(),
+            action: Act::S3(self.need.action),
+            resource: &self.need.resource(),
+            facts: self,
+        };
+        evaluate(&ask, self.policies()) == Decision::Denied
+    }
+
     fn policies(&self) -> Policies<'_> {
         let identity = self.caller.identity();
         let Some(bucket) = self.bucket else {

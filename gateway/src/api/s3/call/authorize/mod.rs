@@ -228,6 +228,17 @@ impl Call<'_> {
         self.authorize(caller, bucket, [need])
     }
 
+    /// As [`Call::require`], of an action that needs no grant.
+    ///
+    /// # Errors
+    /// AccessDenied if a statement denies it.
+    pub(crate) fn require_not_denied(&self, caller: &Caller, bucket: &Bucket, need: &Need) -> Result<()> {
+        if self.case(caller, Some(bucket), need).is_denied() {
+            return Err(denied());
+        }
+        Ok(())
+    }
+
     /// Whether the caller may do this too, in whichever bucket.
     ///
     /// # Errors
