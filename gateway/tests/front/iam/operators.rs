@@ -148,7 +148,7 @@ async fn an_account_without_buckets_goes_with_all_that_is_in_it() {
         )
     });
     scanned.expect("rows");
-    assert_eq!(left, [b"Ic"], "only the last number");
+    assert_eq!(left, [b"Ic", b"Is"], "only the last numbers");
     assert_ne!(account(&gateway, "acme").await.0, number);
 }
 
