@@ -582,6 +582,23 @@ async fn a_name_that_no_new_bucket_may_have_is_good_for_one_that_is_there() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_stores_own_encryption_may_be_named_with_every_request() {
+    let gateway = Gateway::start_upgraded().await;
+    let client = bucket(&gateway).await;
+    for method in ["PUT", "GET", "HEAD"] {
+        client
+            .send(
+                method,
+                "/first/key",
+                &[("x-amz-server-side-encryption", "AES256")],
+                b"",
+            )
+            .await
+            .expect(200);
+    }
+}
+
 /// Clients send headers that S3 does not have, or has for something else: the Java SDK asks with every read for a trailer.
 #[tokio::test(flavor = "multi_thread")]
 async fn headers_that_say_nothing_to_an_operation_are_ignored_and_others_never() {
@@ -600,14 +617,23 @@ async fn headers_that_say_nothing_to_an_operation_are_ignored_and_others_never()
             200,
         ),
         ("GET", "/first?versioning", ("if-none-match", "*"), 200),
-        ("PUT", "/first/copied?acl", ("x-amz-grant-read", "id=1"), 501),
+        (
+            "PUT",
+            "/first/key?acl",
+            (
+                "x-amz-grant-write-acp",
+                "uri=http://acs.amazonaws.com/groups/global/AllUsers",
+            ),
+            501,
+        ),
         (
             "GET",
             target,
             ("x-amz-server-side-encryption-customer-algorithm", "AES256"),
             400,
         ),
-        ("PUT", target, ("x-amz-object-lock-mode", "GOVERNANCE"), 501),
+        ("PUT", target, ("x-amz-object-lock-mode", "GOVERNANCE"), 400),
+        ("PUT", target, ("x-amz-object-lock-legal-hold", "ON"), 501),
         ("PUT", target, ("x-amz-write-offset-bytes", "5"), 501),
         ("DELETE", target, ("x-amz-if-match-size", "four"), 400),
         ("DELETE", "/first", ("if-match", "*"), 501),

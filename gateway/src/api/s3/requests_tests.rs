@@ -263,7 +263,7 @@ fn parameters_that_say_nothing_to_the_operation_are_ignored() {
 fn a_parameter_that_chooses_an_operation_is_never_ignored() {
     let length = ("content-length", "0");
     for (method, target) in [
-        ("PUT", "/buck/k?retention&foo"),
+        ("PUT", "/buck/k?annotation&foo"),
         ("PUT", "/buck/k?foo&torrent"),
         ("PUT", "/buck/k?versions&foo=1"),
         ("PUT", "/buck/k?foo&versionId=1"),

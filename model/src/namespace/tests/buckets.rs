@@ -79,7 +79,7 @@ fn a_bucket_with_objects_or_open_uploads_is_not_deleted() {
 
 #[test]
 fn documents_are_kept_raise_the_settings_version_and_go_with_their_bucket() {
-    let mut world = World::new();
+    let mut world = World::upgraded();
     let name = "first";
     let read = |world: &World, kind| {
         let bucket = world.bucket.bucket;

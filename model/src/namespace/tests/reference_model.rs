@@ -70,7 +70,10 @@ fn op() -> impl Strategy<Value = Op> {
     let part_size = sample::select(vec![0, 1, PART_BYTES_MIN, 9 * MIB]);
     let upload = any::<sample::Index>;
     let version = any::<sample::Index>;
-    let document_kind = sample::select(BucketDocumentKind::ALL.to_vec());
+    let of_first_level = BucketDocumentKind::ALL
+        .into_iter()
+        .filter(|kind| kind.level() == 1);
+    let document_kind = sample::select(of_first_level.collect::<Vec<_>>());
     prop_oneof![
         4 => (key(), size, condition()).prop_map(|(key, size, condition)| Op::Put(key, size, condition)),
         3 => (key(), condition()).prop_map(|(key, condition)| Op::Delete(key, condition)),
