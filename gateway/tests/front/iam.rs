@@ -368,3 +368,17 @@ async fn changes_of_one_user_at_the_same_time_all_count() {
         10
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_accounts_users_are_listed_by_name_whatever_its_case() {
+    let gateway = Gateway::start_upgraded().await;
+    account(&gateway, "acme").await;
+    let root = Keys::new(&gateway, "acme", SECRET);
+    for name in ["cy", "Bob", "ann"] {
+        root.does(&format!("CreateUser UserName={name}")).await;
+    }
+    assert_eq!(
+        root.does("ListUsers").await.elements("UserName"),
+        ["ann", "Bob", "cy"]
+    );
+}

@@ -295,8 +295,9 @@ fn page(
     limit: usize,
 ) -> Result<IdentityAnswer, StoreError> {
     let prefix = match listing {
-        // This index has the users without a row of their own too; for the first account, also those of all others.
-        Listing::Kind(Kind::User) => user_keys::user_by_name(&keys::qualified(account, "")),
+        // Only this index has the first account's users without a row of their own. It has those of all other accounts too, and
+        // sorts capitals first.
+        Listing::Kind(Kind::User) if account == AccountId::FIRST => user_keys::user_by_name(""),
         Listing::Kind(kind) => keys::of_kind(account, *kind),
         Listing::Linked(link) => keys::linked(account, link),
     };
