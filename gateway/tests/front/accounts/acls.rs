@@ -204,3 +204,45 @@ async fn an_accounts_public_access_block_counts_for_all_its_buckets() {
         .expect_error(404, "NoSuchPublicAccessBlockConfiguration");
     it.check("anonymous", "GET /shared", &[], 200).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn uploads_are_listed_with_who_began_them_and_who_will_own_them() {
+    let it = Accounts::start().await;
+    for (bucket, ownership, owner) in [
+        ("writer", "ObjectWriter", "guest"),
+        ("preferred", "BucketOwnerPreferred", "owner"),
+        ("enforced", "BucketOwnerEnforced", "owner"),
+    ] {
+        let ownership = [("x-amz-object-ownership", ownership)];
+        it.check("owner", &format!("PUT /{bucket}"), &ownership, 200)
+            .await;
+        it.put_policy(bucket, allow("*")).await.expect(204);
+        let list = [("x-amz-acl", "bucket-owner-full-control")];
+        let begun = it
+            .check("guest", &format!("POST /{bucket}/k?uploads"), &list, 200)
+            .await;
+        let id = begun.element("UploadId").unwrap();
+        for request in [
+            format!("GET /{bucket}?uploads"),
+            format!("GET /{bucket}/k?uploadId={id}"),
+        ] {
+            let listed = it.check("guest", &request, &[], 200).await;
+            assert_eq!(listed.elements("DisplayName"), ["guest", owner], "{request}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bucket_without_lists_takes_a_private_object_from_its_own_account_only() {
+    let it = Accounts::start().await;
+    let ownership = [("x-amz-object-ownership", "BucketOwnerEnforced")];
+    it.check("owner", "PUT /enforced", &ownership, 200).await;
+    it.put_policy("enforced", allow("*")).await.expect(204);
+    let private = [("x-amz-acl", "private")];
+    for request in ["PUT /enforced/k", "POST /enforced/k?uploads"] {
+        it.check("owner-admin", request, &private, 200).await;
+        it.send("guest", request, &private, "")
+            .await
+            .expect_error(400, "AccessControlListNotSupported");
+    }
+}

@@ -179,6 +179,7 @@ fn a_page_without_parts_has_no_marker_to_go_on_from() {
         let page = ListPartsAnswer {
             parts,
             more: false,
+            initiator: owner(),
             owner: owner(),
             storage_class: "STANDARD".into(),
             checksum: None,

@@ -17,7 +17,9 @@ pub struct UploadEntry {
     pub upload_id: String,
     /// When it was begun.
     pub initiated: UnixMs,
-    /// Who began it, and will own the object.
+    /// Who began it.
+    pub initiator: Owner,
+    /// Who will own the object.
     pub owner: Owner,
     /// The class of the object to be.
     pub storage_class: String,
@@ -69,7 +71,7 @@ impl ListUploadsAnswer {
                 xml.text("ChecksumType", kind.as_str());
             }
             xml.text("Initiated", &upload.initiated.iso8601());
-            upload.owner.write_as(&mut xml, "Initiator");
+            upload.initiator.write_as(&mut xml, "Initiator");
             keys.text(&mut xml, "Key", &upload.key);
             upload.owner.write(&mut xml);
             xml.text("StorageClass", &upload.storage_class);
@@ -112,6 +114,8 @@ pub struct ListPartsAnswer {
     /// Whether there are more.
     pub more: bool,
     /// Who began the upload.
+    pub initiator: Owner,
+    /// Who will own the object.
     pub owner: Owner,
     /// The class of the object to be.
     pub storage_class: String,
@@ -144,7 +148,7 @@ impl ListPartsAnswer {
             xml.number("Size", part.bytes);
             xml.close("Part");
         }
-        self.owner.write_as(&mut xml, "Initiator");
+        self.initiator.write_as(&mut xml, "Initiator");
         self.owner.write(&mut xml);
         xml.text("StorageClass", &self.storage_class);
         if let Some((algorithm, kind)) = self.checksum {

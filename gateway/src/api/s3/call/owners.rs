@@ -7,7 +7,7 @@ use crate::api::s3::error::{ErrorCode, Result};
 use std::collections::btree_map::{BTreeMap, Entry};
 use ullage_model::ids::{UserId, VersionName};
 use ullage_model::namespace::identity::{AccountId, AccountName};
-use ullage_model::namespace::rows::{ANONYMOUS_USER, BucketRow, LiveRow, ROOT_USER, VersionRow};
+use ullage_model::namespace::rows::{ANONYMOUS_USER, BucketRow, LiveRow, Metadata, ROOT_USER, VersionRow};
 
 /// Whose canonical id stands for a user.
 pub(crate) fn shown_as(user: UserId) -> UserId {
@@ -19,13 +19,18 @@ pub(crate) fn shown_as(user: UserId) -> UserId {
 
 /// Whose canonical id stands for the owner of a version.
 pub(crate) fn of_version(bucket: &BucketRow, version: &VersionRow) -> UserId {
+    of_object(bucket, version.creator, &version.metadata)
+}
+
+/// The same of an object that `creator` has stored, or is uploading.
+pub(crate) fn of_object(bucket: &BucketRow, creator: UserId, metadata: &Metadata) -> UserId {
     match (
-        bucket.other_owner(&version.metadata),
+        bucket.other_owner(metadata),
         bucket.account(),
-        AccountId::of(version.creator),
+        AccountId::of(creator),
     ) {
         (Some(account), ..) => account.root(),
-        (None, AccountId::FIRST, AccountId::FIRST | AccountId::NOBODY) => version.creator,
+        (None, AccountId::FIRST, AccountId::FIRST | AccountId::NOBODY) => creator,
         (None, ..) => shown_as(bucket.creator),
     }
 }

@@ -46,13 +46,21 @@ impl AskedAcl {
             }
             ObjectOwnership::BucketOwnerEnforced => false,
         };
-        let other_owner = caller
+        let other_writer = caller
             .account()
-            .filter(|account| *account != bucket.account() && stays_with_writer && !caller.is_root());
+            .filter(|account| *account != bucket.account() && !caller.is_root());
+        let other_owner = other_writer.filter(|_| stays_with_writer);
         let Some(asked) = &self.0 else {
             metadata.set_grants(other_owner, &[OWNER_GRANT]);
             return Ok(());
         };
+        // Every other canned list, `private` too, would leave the writer's account in control.
+        if other_writer.is_some()
+            && !bucket.has_acls()
+            && matches!(asked, RequestAcl::Canned(list) if *list != BUCKET_OWNER_FULL_CONTROL)
+        {
+            return Err(ErrorCode::AccessControlListNotSupported.into());
+        }
         let owner = match other_owner {
             Some(account) => account.root(),
             None if caller.account() == Some(bucket.account()) => caller.actor.user,

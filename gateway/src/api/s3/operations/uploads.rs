@@ -6,12 +6,12 @@ use super::operation::{Handler, Operation, Work, answer_bodiless};
 use crate::api::limits::LISTED_BYTES;
 use crate::api::s3::answer::Owner;
 use crate::api::s3::answer::{ListPartsAnswer, ListUploadsAnswer, PartEntry, UploadEntry};
-use crate::api::s3::call::Call;
 use crate::api::s3::call::authorize::Needs;
 use crate::api::s3::call::convert::{
     algorithm, etag, kind, object_checksum, parse_upload_id, time, upload_id,
 };
 use crate::api::s3::call::errors::{s3_error, write_error};
+use crate::api::s3::call::{Call, owners};
 use crate::api::s3::conditions::WriteCondition;
 use crate::api::s3::error::{Result, S3Error};
 use crate::api::s3::limits;
@@ -147,16 +147,22 @@ async fn list(call: &Call<'_>, request: &ListMultipartUploads) -> Result<Reply> 
             after: after.clone(),
             limit: request.max_uploads as usize,
         };
-        async move { Ok(call.store.uploads(&bucket, asked).await?) }
+        async move {
+            let page = call.store.uploads(&bucket, asked).await?;
+            Ok((page, bucket))
+        }
     });
-    let page = page
+    let (page, bucket) = page
         .await
         .map_err(|error| write_error(error, &WriteCondition::Always))?;
     let random = page.uploads.last().map_or(0, |row| row.random);
     let mut uploads = Vec::new();
     for row in page.uploads {
-        let owner = call.named_owner(row.creator).await?;
-        uploads.push(entry(row, owner));
+        let initiator = call.named_owner(row.creator).await?;
+        let owner = call
+            .named_owner(owners::of_object(&bucket, row.creator, &row.metadata))
+            .await?;
+        uploads.push(entry(row, initiator, owner));
     }
     let answer = ListUploadsAnswer {
         next: page.next.map(|(key, upload)| {
@@ -170,7 +176,7 @@ async fn list(call: &Call<'_>, request: &ListMultipartUploads) -> Result<Reply> 
     Ok(held(memory, answer.into_reply(request)))
 }
 
-fn entry(row: UploadRow3, owner: Owner) -> UploadEntry {
+fn entry(row: UploadRow3, initiator: Owner, owner: Owner) -> UploadEntry {
     UploadEntry {
         upload_id: upload_id(UploadRef {
             upload: row.upload,
@@ -178,6 +184,7 @@ fn entry(row: UploadRow3, owner: Owner) -> UploadEntry {
         }),
         key: row.key,
         initiated: time(row.initiated),
+        initiator,
         owner,
         storage_class: row.class,
         checksum: row.checksum.map(|(named, of)| (algorithm(named), kind(of))),
@@ -196,7 +203,10 @@ async fn parts(call: &Call<'_>, request: &ListParts) -> Result<Reply> {
     let answer = ListPartsAnswer {
         parts: parts.into_iter().map(|part| part_entry(part, is_shown)).collect(),
         more: more && limit > 0,
-        owner: call.named_owner(row.creator).await?,
+        initiator: call.named_owner(row.creator).await?,
+        owner: call
+            .named_owner(owners::of_object(&bucket, row.creator, &row.metadata))
+            .await?,
         storage_class: row.class,
         checksum: row.checksum.map(|(named, of)| (algorithm(named), kind(of))),
     };
