@@ -587,3 +587,31 @@ async fn each_account_has_keys_of_its_own() {
     let own = post("/v1/kms", create).await.expect(200).json();
     assert_eq!(put("alias/payroll").await.header(KEY_ID), own["arn"].as_str());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_to_itself_brings_an_object_under_the_buckets_default() {
+    let (gateway, client) = start().await;
+    client.send("PUT", "/vault/k", NONE, b"wages").await.expect(200);
+    let itself = [("x-amz-copy-source", "vault/k")];
+    client
+        .send("PUT", "/vault/k", &itself, b"")
+        .await
+        .expect_error(400, "InvalidRequest");
+    set_rule(&gateway, PAYROLL_BY_DEFAULT).await.expect(200);
+    tells(client.send("PUT", "/vault/k", &itself, b"").await, PAYROLL);
+    let read = tells(client.send("GET", "/vault/k", NONE, b"").await, PAYROLL);
+    assert_eq!(read.text(), "wages");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upload_with_a_checksum_is_completed_with_the_customers_key() {
+    let (_gateway, client) = start().await;
+    let asked = [MINE, &[("x-amz-checksum-algorithm", "CRC64NVME")]].concat();
+    let upload = begin(&client, "/vault/k", &asked).await;
+    let summed = [MINE, &[("x-amz-checksum-crc64nvme", "rosUhgp5mIg=")]].concat();
+    let stored = part(&client, &upload, &summed, b"123456789").await.expect(200);
+    complete(&client, &upload, NONE, &stored)
+        .await
+        .expect_error(400, "InvalidRequest");
+    tells(complete(&client, &upload, MINE, &stored).await, MINE);
+}

@@ -39,7 +39,7 @@ use std::sync::Arc;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::ids::VersionName;
 use ullage_model::namespace::lifecycle::Subject;
-use ullage_model::namespace::rows::{Checksum, Etag, Metadata};
+use ullage_model::namespace::rows::{BucketDocumentKind, Checksum, Etag, Metadata};
 
 pub(super) const OPERATIONS: &[Operation] = &[Operation {
     here: Partly(
@@ -100,10 +100,9 @@ impl CopyObject {
     /// Reads the request.
     ///
     /// # Errors
-    /// InvalidArgument for a source that is none, or a directive that S3 does not have; InvalidRequest for a copy
-    /// to itself that changes nothing.
+    /// InvalidArgument for a source that is none, or a directive that S3 does not have.
     fn read(head: &Head<'_>) -> Result<Self> {
-        let copy = Self {
+        Ok(Self {
             source: CopySource::read(head)?,
             bucket: bucket(head)?,
             key: key(head)?,
@@ -124,22 +123,18 @@ impl CopyObject {
                 .amz("x-amz-checksum-algorithm")?
                 .map(ChecksumAlgorithm::parse)
                 .transpose()?,
-        };
-        let to_itself = (&copy.source.bucket, &copy.source.key) == (&copy.bucket, &copy.key);
-        let changes = copy.headers.is_some()
-            || copy.storage_class.is_some()
-            || copy.options.redirect.is_some()
-            || copy.options.encryption.is_given()
-            || copy.source.customer_key.is_some();
-        // Naming a version brings an old one back.
-        if to_itself && !changes && copy.source.version_id.is_none() {
-            return Err(S3Error::new(
-                ErrorCode::InvalidRequest,
-                "This copy request is illegal because it is trying to copy an object to itself without changing the \
-                 object's metadata, storage class, website redirect location or encryption attributes.",
-            ));
-        }
-        Ok(copy)
+        })
+    }
+
+    /// Whether it copies an object to itself and asks for no change. Naming a version brings an old one back.
+    pub(super) fn changes_nothing(&self) -> bool {
+        let to_itself = (&self.source.bucket, &self.source.key) == (&self.bucket, &self.key);
+        let changes = self.headers.is_some()
+            || self.storage_class.is_some()
+            || self.options.redirect.is_some()
+            || self.options.encryption.is_given()
+            || self.source.customer_key.is_some();
+        to_itself && !changes && self.source.version_id.is_none()
     }
 
     /// The target as for any object, and the source as a read. Tags that come along are asked for when it is known
@@ -220,6 +215,14 @@ impl Copying<'_> {
     async fn copy(
         mut self,
     ) -> std::result::Result<(Copied, Option<VersionName>, Headers), PutError<S3Error>> {
+        // A default encryption that was set counts as a change: this is how stored objects are brought under it.
+        if self.request.changes_nothing() && self.target.document(BucketDocumentKind::Encryption).is_none() {
+            return Err(PutError::Refused(S3Error::new(
+                ErrorCode::InvalidRequest,
+                "This copy request is illegal because it is trying to copy an object to itself without changing the \
+                 object's metadata, storage class, website redirect location or encryption attributes.",
+            )));
+        }
         let source = Source::find(self.call, &self.caller, &self.request.source).await?;
         self.allow(&source).map_err(PutError::Refused)?;
         let asked = self.call.require_checksum(self.request.checksum).await;

@@ -530,14 +530,16 @@ mod tests {
     #[test]
     fn a_copy_to_itself_must_change_something() {
         let from = ("x-amz-copy-source", "buck/a%2Fb");
-        let refused = copy("/buck/a/b", &[from]).map_err(|error| error.code());
-        assert_eq!(refused, Err(ErrorCode::InvalidRequest));
+        assert!(copy("/buck/a/b", &[from]).unwrap().changes_nothing());
         for change in [
             ("x-amz-metadata-directive", "REPLACE"),
             ("x-amz-storage-class", "COLD"),
             ("x-amz-server-side-encryption", "AES256"),
         ] {
-            assert!(copy("/buck/a/b", &[from, change]).is_ok(), "{change:?}");
+            assert!(
+                !copy("/buck/a/b", &[from, change]).unwrap().changes_nothing(),
+                "{change:?}"
+            );
         }
     }
 

@@ -23,7 +23,7 @@ use kms::AskedKms;
 use request::Method;
 use ullage_model::namespace::FEATURES_LEVEL;
 use ullage_model::namespace::encryption::{EncryptionProblem, ObjectEncryption};
-use ullage_model::namespace::rows::Metadata;
+use ullage_model::namespace::rows::{Metadata, UploadRow};
 
 pub(super) const OPERATIONS: &[Operation] = &[bucket::GET, bucket::PUT, bucket::DELETE, update::UPDATE];
 
@@ -135,8 +135,22 @@ pub(super) async fn like(
     Ok(Sealing::new(key, encryption.clone()))
 }
 
+/// As in S3, completing an SSE-C upload needs its key only if it was begun with a checksum algorithm.
+pub(super) fn check_completion(upload: &UploadRow, customer: Option<&CustomerKey>) -> Result<()> {
+    match (
+        same_key(&upload.metadata, customer)?,
+        &upload.metadata.extras().encryption,
+    ) {
+        (None, Some(ObjectEncryption::Customer { .. })) if upload.checksum.is_some() => Err(S3Error::new(
+            ErrorCode::InvalidRequest,
+            "The upload was initiated with a checksum algorithm and a customer-provided key. Complete it with that key.",
+        )),
+        _ => Ok(()),
+    }
+}
+
 /// If a write brings a customer's key, that must be the one which the upload or object began with: then its object key.
-pub(super) fn same_key(metadata: &Metadata, customer: Option<&CustomerKey>) -> Result<Option<ObjectKey>> {
+fn same_key(metadata: &Metadata, customer: Option<&CustomerKey>) -> Result<Option<ObjectKey>> {
     let Some(customer) = customer else { return Ok(None) };
     let key = match &metadata.extras().encryption {
         Some(ObjectEncryption::Customer { object_key }) => customer.open(object_key),

@@ -301,7 +301,7 @@ async fn complete(call: &Call<'_>, body: Body<'_>, request: &CompleteMultipartUp
     let parts = document.parts.iter().map(|part| listed(&row, upload_id, part));
     let parts = parts.collect::<Result<Vec<_>>>()?;
     check_composite(&row, &document.parts)?;
-    encryption::same_key(&row.metadata, request.customer_key.as_ref())?;
+    encryption::check_completion(&row, request.customer_key.as_ref())?;
     let encrypted = encryption::describe(&row.metadata, request.customer_key.as_ref());
     call.progress.encrypts(&encrypted);
     call.progress.takes_long();
