@@ -394,3 +394,27 @@ async fn a_version_under_a_kms_key_goes_only_where_a_rule_names_another() {
     assert_eq!(there.header("x-amz-server-side-encryption"), Some("aws:kms"));
     assert_eq!(there.text(), "wages");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_sent_while_the_destination_keeps_no_versions() {
+    let (near, far) = start(100).await;
+    replicate(&near, &everything()).await.expect(200);
+    put(&near, "k", "1").await;
+    becomes(&near, "far", "idle").await;
+    let suspended = VERSIONING.replace("Enabled", "Suspended");
+    for (method, body, done) in [("PUT", "22", 200), ("DELETE", "", 204)] {
+        let before = versions(&far, "VersionId").await;
+        s3(&far, "PUT", "/first?versioning", &suspended).await.expect(200);
+        s3(&near, method, "/first/k", body).await.expect(done);
+        until("the reason shows", async || {
+            target(&near, "far").await["error"]
+                .to_string()
+                .contains("versioning is not enabled")
+        })
+        .await;
+        assert_eq!(versions(&far, "VersionId").await, before);
+        s3(&far, "PUT", "/first?versioning", VERSIONING).await.expect(200);
+        becomes(&near, "far", "idle").await;
+        assert_eq!(versions(&far, "VersionId").await[1..], before);
+    }
+}

@@ -155,6 +155,7 @@ pub(super) async fn replicate(
         Lookup::DeleteMarker(_) => return delete(remote, key).await,
         Lookup::Found(object) => object.version,
     };
+    remote.require_versioning().await?;
     let (metadata, now) = (&version.metadata, remote.clock.wall());
     let (subresource, document) = match transfer {
         Transfer::Object { class, kms_key } => {
@@ -309,6 +310,8 @@ impl Upload<'_> {
             xml.close("Part");
         }
         xml.close("CompleteMultipartUpload");
+        // The parts may have taken hours.
+        self.remote.require_versioning().await?;
         let query = [("uploadId", self.id)];
         let complete = Request {
             headers: vec![header(STATUS, REPLICA)],

@@ -128,14 +128,17 @@ impl Answer {
 }
 
 impl Remote {
+    /// Asked anew before each write: without versioning a write destroys the replica before it. A failure says nothing against
+    /// the object, so it is temporary.
     pub(super) async fn require_versioning(&self) -> Result<(), Failure> {
         let answer = self
             .call(Request::new(Method::GET, "", &[("versioning", "")]))
-            .await?;
+            .await
+            .map_err(|failure| Failure::Temporary(format!("GetBucketVersioning: {failure}")))?;
         match answer.element("VersioningConfiguration", "Status").as_deref() {
             Some("Enabled") => Ok(()),
             _ => Err(Failure::Temporary(format!(
-                "versioning is not enabled in its bucket {}",
+                "versioning is not enabled in its bucket {}: nothing is sent until it is",
                 self.bucket
             ))),
         }
