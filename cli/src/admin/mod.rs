@@ -20,6 +20,7 @@ mod proof;
 mod reserve;
 mod settlement;
 mod signature;
+mod status;
 mod tables;
 mod targets;
 mod upgrade;
@@ -346,7 +347,9 @@ fn shown(options: &Options, answer: &Value) -> anyhow::Result<()> {
     if let Command::Invite(InviteCommand::Vendor(_)) = &options.command {
         return members::print_invitation(answer);
     }
-    if let (Command::Status, Some(summary)) = (&options.command, answer["summary"].as_str()) {
+    if let Command::Status = &options.command
+        && let Some(summary) = status::headline(answer)
+    {
         print::print(&format!("{summary}\n\n"))?;
     }
     if let Command::Reserve(command) = &options.command

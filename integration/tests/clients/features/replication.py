@@ -7,7 +7,7 @@ import sys
 from boto3.s3.transfer import TransferConfig
 
 from common import client, refused, until
-from targets import add_target, admin
+from targets import add_target, admin, headline
 
 url, access_key, secret_key = sys.argv[1:]
 near = client()
@@ -15,11 +15,9 @@ far = client(endpoint_url=url, aws_access_key_id=access_key, aws_secret_access_k
 near.create_bucket(Bucket="source")
 near.put_object(Bucket="source", Key="older", Body=b"from before versioning", ChecksumAlgorithm="SHA256")
 far.create_bucket(Bucket="replicas")
-for store, bucket in [(near, "source"), (far, "replicas")]:
-    store.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+near.put_bucket_versioning(Bucket="source", VersioningConfiguration={"Status": "Enabled"})
 
 arn = add_target("s3", "far", url, "--bucket", "replicas", f"--access-key={access_key}", secret=secret_key)
-admin("target", "test", "far")
 rule = {
     "ID": "all",
     "Priority": 1,
@@ -42,7 +40,27 @@ large = io.BytesIO(random.Random(1).randbytes(7 << 20))
 in_parts = TransferConfig(multipart_threshold=1, multipart_chunksize=(5 << 20) + 1)
 near.upload_fileobj(large, "source", "large", {"Metadata": {"of": "parts"}}, Config=in_parts)
 admin("replication", "resync", "source")
+
+# The destination has no versioning yet, and no policy lets this inventory in.
+inventory = {
+    "Id": "refused",
+    "IsEnabled": True,
+    "IncludedObjectVersions": "Current",
+    "Schedule": {"Frequency": "Daily"},
+    "Destination": {"S3BucketDestination": {"Bucket": "arn:aws:s3:::source", "Format": "CSV"}},
+}
+near.put_bucket_inventory_configuration(Bucket="source", Id="refused", InventoryConfiguration=inventory)
+until("the status tells of the target", lambda: "1 target is failing" in headline())
+until("the status tells of the inventory", lambda: "1 inventory is failing" in headline())
+until("the reason shows", lambda: "versioning is not enabled" in str(admin("replication", "status", "source")))
+assert "failing" not in admin("status")["summary"]
+assert near.head_object(Bucket="source", Key="large")["ReplicationStatus"] == "PENDING"
+assert far.list_objects_v2(Bucket="replicas")["KeyCount"] == 0
+near.delete_bucket_inventory_configuration(Bucket="source", Id="refused")
+far.put_bucket_versioning(Bucket="replicas", VersioningConfiguration={"Status": "Enabled"})
+admin("target", "test", "far")
 until("all is replicated", is_through)
+assert "failing" not in headline()
 for key in ["older", "large"]:
     here = near.get_object(Bucket="source", Key=key, ChecksumMode="ENABLED")
     there = far.get_object(Bucket="replicas", Key=key, ChecksumMode="ENABLED")

@@ -16,3 +16,8 @@ def add_target(*arguments: str, secret: str) -> str:
     """Makes a target, and answers its ARN."""
     Path("secret").write_text(f"\ufeff{secret}\r\n", encoding="utf-8")
     return str(admin("target", "add", *arguments, "--secret-file", "secret")["arn"])
+
+
+def headline() -> str:
+    """The sentence that `status` begins with."""
+    return subprocess.check_output([os.environ["ULLAGE_BIN"], "admin", "status"], text=True).splitlines()[0]
