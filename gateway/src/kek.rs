@@ -106,26 +106,34 @@ impl Kek {
     /// When the file cannot be read, may be read by others than its owner, or is not lines of 64 hexadecimal digits.
     pub fn read(path: &Path) -> Result<Self, Error> {
         let text = secret_file::read(path).map_err(Error::Kek)?;
-        Self::parse(&text).map_err(|_| {
-            let reason = "not 64 hexadecimal digits, as `ullage keygen` writes them, on each line";
-            Error::Kek(format!("{}: {reason}", path.display()))
-        })
+        Self::from_lines(&text).map_err(|reason| Error::Kek(format!("{}: {reason}", path.display())))
     }
 
-    /// One or more keys of 64 hexadecimal digits, with white space between and around them.
+    /// One or more keys of 64 hexadecimal digits, with white space or byte order marks between and around them.
     ///
     /// # Errors
-    /// When `text` is anything else.
+    /// When `text` is anything else. The error names the line, and quotes nothing of it.
     pub fn parse(text: &str) -> Result<Self, Error> {
-        let read = |digits: &str| {
-            let mut key = Zeroizing::new([0; KEY_BYTES]);
-            hex::decode_to_slice(digits, key.as_mut_slice()).ok()?;
-            Some(Held::new(&key))
-        };
-        let held: Option<Vec<Held>> = text.split_whitespace().map(read).collect();
-        held.filter(|held| !held.is_empty())
-            .map(Self::of)
-            .ok_or_else(|| Error::Kek("not 64 hexadecimal digits".to_owned()))
+        Self::from_lines(text).map_err(Error::Kek)
+    }
+
+    fn from_lines(text: &str) -> Result<Self, String> {
+        const FORM: &str = "64 hexadecimal digits, as `ullage keygen` writes them";
+        let mut held = Vec::new();
+        for (number, line) in (1_u64..).zip(text.lines()) {
+            // Each file that was appended may have brought its own mark.
+            let words = line.split(|it: char| it.is_whitespace() || it == '\u{feff}');
+            for digits in words.filter(|word| !word.is_empty()) {
+                let mut key = Zeroizing::new([0; KEY_BYTES]);
+                hex::decode_to_slice(digits, key.as_mut_slice())
+                    .map_err(|_| format!("line {number} is not {FORM}"))?;
+                held.push(Held::new(&key));
+            }
+        }
+        if held.is_empty() {
+            return Err(format!("there is no line of {FORM}"));
+        }
+        Ok(Self::of(held))
     }
 
     /// Name of the key that wraps.

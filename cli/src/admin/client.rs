@@ -129,7 +129,10 @@ impl Client {
     }
 
     fn unreachable(&self) -> String {
-        format!("cannot reach the gateway's admin port at {}", self.endpoint)
+        format!(
+            "cannot reach the gateway's admin port at {} (if it is elsewhere, give --endpoint or ULLAGE_ADMIN_ENDPOINT)",
+            self.endpoint
+        )
     }
 
     /// DELETE.

@@ -443,3 +443,13 @@ async fn a_panic_in_one_request_is_one_500() {
         .await;
     assert_eq!(connection.answer(false).await.expect("an answer").status, 200);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn who_gives_a_users_account_by_name_is_told_to_give_its_number() {
+    let gateway = Gateway::start_upgraded().await;
+    for (user, is_told) in [("winery%2Fcooper", true), ("000000000001%2Fcooper", false)] {
+        let path = format!("/v1/users/policy?user={user}");
+        let refused = gateway.admin_client().send("GET", &path, &[], b"").await;
+        assert_eq!(refused.expect(404).text().contains("NUMBER/NAME"), is_told);
+    }
+}

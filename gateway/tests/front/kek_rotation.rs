@@ -5,6 +5,7 @@ use super::access::{send_as, user};
 use super::client::Answer;
 use super::encryption::{MINE, PAYROLL, begin, complete, part, rows_with, start};
 use serde_json::{Value, json};
+use std::io::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 use ullage_gateway::kek::Kek;
@@ -18,7 +19,7 @@ use ullage_model::namespace::encryption::kek::KekHistory;
 async fn beside(first: &Gateway, keys: &[u8]) -> Gateway {
     let file: String = keys
         .iter()
-        .map(|byte| hex::encode([*byte; 32]) + "\r\n")
+        .map(|byte| ["\u{feff}", &hex::encode([*byte; 32]), "\r\n"].concat())
         .collect();
     let cluster = (Arc::clone(&first.agents), Arc::clone(&first.metad));
     Gateway::start_in(cluster, Kek::parse(&file).unwrap(), "127.0.0.1:0", |_| ()).await
@@ -131,6 +132,7 @@ async fn the_kek_changes_when_all_hold_the_new_one_and_the_old_one_is_needed_no_
         .expect(200);
     let refused = kek(&second, "POST").await.expect(400).text();
     assert!(refused.contains("does not hold the new"), "{refused}");
+    assert!(refused.contains("died is listed for up to a minute"), "{refused}");
     check_reads(&first).await;
     stop(&first).await;
 
@@ -188,4 +190,16 @@ async fn the_kek_changes_when_all_hold_the_new_one_and_the_old_one_is_needed_no_
         "open"
     );
     last.metad.check_invariants();
+}
+
+#[test]
+fn a_bad_line_of_the_file_is_named_and_not_quoted() {
+    let (key, mut file) = (hex::encode([7; 32]), tempfile::NamedTempFile::new().unwrap());
+    write!(file, "\n{key}\r\n\u{feff}{key}\n{key}0\n").unwrap();
+    let refused = Kek::read(file.path()).unwrap_err().to_string();
+    assert!(
+        refused.contains("line 4 is not") && !refused.contains(&key),
+        "{refused}"
+    );
+    assert!(Kek::parse("\u{feff}\n").is_err());
 }

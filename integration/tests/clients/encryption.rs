@@ -46,6 +46,11 @@ async fn what_boto3_encrypted_outlives_the_kek() -> anyhow::Result<()> {
         !store.wait_exit(ready_deadline()).await?.success(),
         "the old key is refused"
     );
+    assert!(
+        store.log()?.contains("add that key as a line"),
+        "{}",
+        store.log_tail()
+    );
     std::fs::write(&file, new)?;
     store.restart().await?;
     assert_eq!(work.run(&python, &[&program, "read"])?.trim(), "all well");

@@ -216,7 +216,9 @@ async fn a_store_that_is_only_starting_is_waited_for() -> anyhow::Result<()> {
     let refused = apply(&store, "buckets: [{name: early}]", &["--wait", "0"])?;
     let complaint = String::from_utf8_lossy(&refused.stderr);
     assert!(
-        refused.status.code() == Some(1) && complaint.contains("cannot reach"),
+        refused.status.code() == Some(1)
+            && complaint.contains("cannot reach")
+            && complaint.contains("--endpoint"),
         "{complaint}"
     );
 

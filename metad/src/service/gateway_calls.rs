@@ -80,7 +80,9 @@ impl Metad {
         }
         if let Some(other) = query::keks(&**state).map_err(unavailable)?.first() {
             return Err(MetadError::Refused(Rejection::Invalid(format!(
-                "this cluster's data is sealed under KEK {other}, not under {kek}"
+                "this cluster's data is sealed under KEK {other}, not under {kek}: add that key as a line to the \
+                 gateway's kek_file (DIR/kek of a standalone store). An old key must stay there until \
+                 `ullage admin kek rotate` is done"
             ))));
         }
         drop(state);

@@ -92,8 +92,13 @@ fn column(name: &Name, headers: &[Rc<str>]) -> Result<usize> {
             shown.join(", ")
         )
     };
+    let quotes = if name.is_quoted {
+        " Double quotes name a column; text stands in single quotes."
+    } else {
+        ""
+    };
     Err(Code::MissingHeaders.error(format!(
-        "The object has no column \"{:.64}\". {advice}.",
+        "The object has no column \"{:.64}\".{quotes} {advice}.",
         name.text
     )))
 }

@@ -1,6 +1,6 @@
 //! The language. Each line of a table is `SQL => result`, where a result may be the code of an error.
 
-use super::engine::{csv, outcome, request};
+use super::engine::{InMemory, csv, outcome, request};
 use ullage_gateway::select::limits::{DEPTH_MAX, EXPRESSION_BYTES_MAX};
 use ullage_gateway::select::options::Format;
 
@@ -180,5 +180,18 @@ fn no_piece_cut_out_of_a_statement_makes_it_panic() {
         for (start, _) in sql[..end].char_indices() {
             json(&[&sql[..start], &sql[end..]].concat(), RECORD);
         }
+    }
+}
+
+#[test]
+fn text_in_double_quotes_gets_a_hint() {
+    for (condition, has_hint) in [(r#"city="Oslo""#, true), ("town='Oslo'", false)] {
+        let asked = request(&format!("SELECT * FROM S3Object WHERE {condition}"), csv(|_| ()));
+        let host = InMemory {
+            object: b"city\nOslo\n",
+            ..InMemory::default()
+        };
+        let error = ullage_gateway::select::run(&asked, 0, &host).unwrap_err();
+        assert_eq!(error.message.contains("single quotes"), has_hint, "{error}");
     }
 }

@@ -130,8 +130,8 @@ pub enum EncryptionProblem {
     CustomerKeyNeeded,
     /// The gateway of this name could not read what the new KEK wraps.
     #[error(
-        "the gateway {0} does not hold the new key-encryption key: add it to its kek_file and restart it, or, if it has \
-         stopped, try again in a minute"
+        "the gateway {0} does not hold the new key-encryption key: add it to its kek_file and restart it. A gateway \
+         that died is listed for up to a minute, even if it was started again: then wait and try again"
     )]
     GatewayLacksKek(String),
     /// Somebody else has taken this step of a rotation.

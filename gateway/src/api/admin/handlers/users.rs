@@ -93,10 +93,15 @@ pub(super) async fn policy(call: &Call) -> Result<UserPolicyView> {
 /// The user of this name.
 pub(super) async fn find(call: &Call, name: &str) -> Result<UserRow> {
     let users = call.store.users().await?;
-    users
-        .into_iter()
-        .find(|row| row.name == name)
-        .ok_or_else(|| AdminError::not_found(format!("there is no user {name:?}")))
+    users.into_iter().find(|row| row.name == name).ok_or_else(|| {
+        let hint = match name.split_once('/') {
+            Some((account, _)) if AccountId::parse(account).is_none() => {
+                ": a user of another account is called NUMBER/NAME, as `ullage admin user list` shows"
+            }
+            _ => "",
+        };
+        AdminError::not_found(format!("there is no user {name:?}{hint}"))
+    })
 }
 
 /// Changes a user's policy, and answers what it is then.
