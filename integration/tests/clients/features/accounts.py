@@ -4,6 +4,7 @@ import json
 import os
 
 from botocore.config import Config
+
 from common import client, refused
 
 BUCKET = "two-accounts"
