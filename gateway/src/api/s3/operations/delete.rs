@@ -49,7 +49,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     Operation {
         here: Partly(
             "1 to 1000 keys, `Quiet`, `VersionId` of each key, and `ETag`, `Size` and `LastModifiedTime` as \
-             DeleteObject has them. Content-MD5 or a checksum is required",
+             DeleteObject has them, its one 501 too. Content-MD5 or a checksum is required",
         ),
         body: document(DELETE_OBJECTS_BODY_MAX),
         digest_required: true,
