@@ -101,7 +101,7 @@ struct Visit<'a> {
 impl Visit<'_> {
     /// The page that was asked for, or the way to it.
     async fn page(&self) -> Result<Answer> {
-        if let Some(redirect) = self.website.route(&self.asked, None) {
+        if let Some(redirect) = self.website.redirect(&self.asked, None) {
             return Ok(redirect.into());
         }
         let (key, index, method) = (self.asked.key, &self.website.index, &self.parts.method);
@@ -121,7 +121,7 @@ impl Visit<'_> {
 
     /// What the website has for an error: a redirect, or its error document.
     async fn in_place_of(&self, error: S3Error) -> Result<Answer> {
-        if let Some(redirect) = self.website.route(&self.asked, Some(error.status())) {
+        if let Some(redirect) = self.website.redirect(&self.asked, Some(error.status())) {
             return Ok(redirect.into());
         }
         let document = self.website.error_document.as_deref();

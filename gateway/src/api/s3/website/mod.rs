@@ -78,7 +78,7 @@ impl Website {
     }
 
     /// The redirect of the first rule that fits: before the object is looked for, or after that has `failed` with a status.
-    pub(crate) fn route(&self, asked: &Asked<'_>, failed: Option<StatusCode>) -> Option<super::Reply> {
+    pub(crate) fn redirect(&self, asked: &Asked<'_>, failed: Option<StatusCode>) -> Option<super::Reply> {
         self.rules.iter().find_map(|rule| rule.apply(asked, failed))
     }
 }
