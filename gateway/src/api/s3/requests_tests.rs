@@ -274,7 +274,7 @@ fn a_parameter_that_chooses_an_operation_is_never_ignored() {
         ("DELETE", "/buck/k?legal-hold&foo"),
         ("GET", "/buck/k?foo&select"),
         ("PUT", "/buck/k?foo&x-ullage-release"),
-        ("PUT", "/buck/k?foo&x-amz-grant-read=a"),
+        ("PUT", "/buck/k?foo&x-amz-object-lock-event-hold=ON"),
         // Meant all the same, and taken for less it would write or delete something else.
         ("DELETE", "/buck/k?versionid=1"),
         ("PUT", "/buck/k?partnumber=1&uploadid=u"),
