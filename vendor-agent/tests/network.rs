@@ -337,8 +337,13 @@ async fn a_certificate_past_half_of_its_life_is_renewed_by_the_registered_key() 
     let before = std::fs::read(&credentials).unwrap();
     std::fs::remove_file(config.join_token_file.as_ref().unwrap()).unwrap();
     let stop = CancellationToken::new();
+    // The issuer's clock is right. By one that stayed ahead, the new certificate would be due at once too.
+    let books = Arc::clone(&cluster.books);
     let later = RunEnvironment {
-        wall: Arc::new(|| SystemTime::now() + LIFE / 2 + Duration::from_secs(3600)),
+        wall: Arc::new(move || match *books.enrolled.lock().unwrap() {
+            1 => SystemTime::now() + LIFE / 2 + Duration::from_secs(3600),
+            _ => SystemTime::now(),
+        }),
         ..cluster::environment()
     };
     let service = Service::start(config, later, stop.clone()).await.unwrap();
@@ -347,6 +352,7 @@ async fn a_certificate_past_half_of_its_life_is_renewed_by_the_registered_key() 
     until("ready", || service.agent().is_ready()).await;
     stop.cancel();
     service.ended().await.unwrap();
+    assert_eq!(*cluster.books.enrolled.lock().unwrap(), 2, "once is enough");
 }
 
 #[tokio::test(flavor = "multi_thread")]
