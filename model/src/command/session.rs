@@ -306,6 +306,11 @@ impl SessionCommand {
             {
                 FEATURES_LEVEL
             }
+            Self::CopyObject(CopyObject { version, .. }) | Self::CopyPart(CopyPart { version, .. })
+                if matches!(version, CopySource::InClass { .. }) =>
+            {
+                FEATURES_LEVEL
+            }
             Self::Lock(_)
             | Self::Edit(_)
             | Self::Identity(_)
@@ -558,12 +563,21 @@ pub struct CheckOut {
 }
 
 /// Which version a copy is made of.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CopySource {
     /// This one, which must be the current one still.
     Current(VersionId),
     /// This one, which the client asked for by its name.
     Named(VersionId),
+    /// Either of them, in a bucket whose lifecycle rules may change its class meanwhile. From format level 6 on.
+    InClass {
+        /// The version.
+        version: VersionId,
+        /// Whether it must be the current one still.
+        current: bool,
+        /// The class that it must have still.
+        class: String,
+    },
 }
 
 /// See [`SessionCommand::CopyObject`].

@@ -28,7 +28,7 @@ pub fn object<R: Read>(step: &mut Step<'_, R>, copy: &CopyObject) -> Result<Repl
     authority::check_actor(step, copy.actor)?;
     let target = Target::find(step, &bucket, &copy.key)?;
     version::check_conditions(step.level, target.live(), &copy.conditions)?;
-    let source = source(step, copy.source.bucket, &copy.source_key, copy.version)?;
+    let source = source(step, copy.source.bucket, &copy.source_key, &copy.version)?;
     let to_itself = copy.source.bucket == bucket.bucket && copy.source_key == copy.key;
     let (content, cleared) = if to_itself && source.null && target.successor_is_null() {
         let without_content = VersionEntry::Object(Box::new(VersionRow {
@@ -71,18 +71,23 @@ pub(crate) fn source<R: Read>(
     step: &Step<'_, R>,
     bucket: BucketId,
     key: &str,
-    source: CopySource,
+    source: &CopySource,
 ) -> Result<VersionRow, Stop> {
-    let id = match source {
-        CopySource::Current(id) => version::live(step, bucket, key)?
-            .map(|live| live.version)
-            .filter(|live| *live == id)
-            .ok_or(Rejection::SourceChanged)?,
-        CopySource::Named(id) => id,
+    let (id, current, class) = match source {
+        CopySource::Current(id) => (*id, true, None),
+        CopySource::Named(id) => (*id, false, None),
+        CopySource::InClass {
+            version,
+            current,
+            class,
+        } => (*version, *current, Some(class)),
     };
+    if current && version::live(step, bucket, key)?.is_none_or(|live| live.version != id) {
+        return Err(Rejection::SourceChanged.into());
+    }
     match version::of_id(step, bucket, key, id)? {
-        Some(VersionEntry::Object(row)) => Ok(*row),
-        Some(VersionEntry::DeleteMarker(_)) | None => Err(Rejection::SourceChanged.into()),
+        Some(VersionEntry::Object(row)) if class.is_none_or(|class| *class == row.class) => Ok(*row),
+        _ => Err(Rejection::SourceChanged.into()),
     }
 }
 

@@ -29,7 +29,7 @@ pub fn copy<R: Read>(step: &mut Step<'_, R>, command: &CopyPart) -> Result<Reply
     authority::check_actor(step, command.actor)?;
     let upload = upload::open(step, command.target, &command.key, command.upload)?;
     let bucket = command.source.bucket;
-    let source = copy::source(step, bucket, &command.source_key, command.version)?;
+    let source = copy::source(step, bucket, &command.source_key, &command.version)?;
     if source.class != upload.class {
         // A lifecycle rule may have changed it since the gateway looked.
         if step.level >= super::FEATURES_LEVEL {

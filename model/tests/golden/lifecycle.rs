@@ -3,13 +3,16 @@
 use crate::check;
 use bytes::Bytes;
 use ullage_model::cluster_time::{ClusterTime, WallTime};
-use ullage_model::command::{Actor, BucketRef, Command, Reply, SessionCommand};
+use ullage_model::command::{
+    Actor, BucketRef, Command, Conditions, CopyObject, CopySource, Reply, SessionCommand,
+};
 use ullage_model::ids::{BlobId, BucketId, ManifestId, SessionId, UploadId, UserId, VersionId};
 use ullage_model::namespace::lifecycle::{
     BucketLifecycle, Ceiling, Day, Done, Expiration, Filter, FilterForm, LifecycleAnswer, LifecycleCommand,
     LifecycleProblem, LifecycleQuery, LifecycleState, LifecycleStatus, LifecycleStep, Move, Noncurrent,
     Phase, Rule, SharedContent, SmallObjects, Task, VersionRef, Walk, When,
 };
+use ullage_model::namespace::rows::Metadata;
 use ullage_model::rejection::Rejection;
 use ullage_model::wire::metad::{Answer, Query, QueryReply};
 
@@ -185,6 +188,43 @@ fn questions() {
         &QueryReply {
             index: 70_000,
             answer,
+        },
+    );
+}
+
+#[test]
+fn a_copy_that_names_the_class_of_its_source() {
+    let bucket = BucketRef {
+        bucket: BUCKET,
+        settings_version: 6,
+    };
+    let command = SessionCommand::CopyObject(CopyObject {
+        actor: Actor {
+            user: UserId(4),
+            settings_version: 5,
+        },
+        source: bucket,
+        source_key: "source".to_owned(),
+        version: CopySource::InClass {
+            version: VersionId { order: 7, random: 8 },
+            current: true,
+            class: "COLD".to_owned(),
+        },
+        target: bucket,
+        key: "key".to_owned(),
+        conditions: Conditions::default(),
+        random: 9,
+        now: NOW,
+        metadata: Metadata::default(),
+        checksum: None,
+    });
+    assert_eq!(command.level(), 6);
+    check(
+        "lifecycle-copy",
+        &Command::InSession {
+            session: SessionId(2),
+            sequence: 3,
+            command,
         },
     );
 }

@@ -13,6 +13,7 @@ use ullage_model::limits::{CHUNK_BYTES_MIN as MIB, CHUNKS_PER_SLICE, LEASE_MS};
 use ullage_model::namespace::edit::{Append, EditCommand};
 use ullage_model::namespace::lifecycle::{Rule, When};
 use ullage_model::namespace::rows::{Metadata, VersionEntry, VersionRow, Versioning};
+use ullage_model::rejection::Rejection;
 use ullage_model::step::ReadRows;
 use ullage_model::store::{Column, KeyRange};
 
@@ -77,11 +78,20 @@ impl Store {
     }
 
     fn copy(&mut self, from: &str, key: &str) {
-        self.submit(SessionCommand::CopyObject(CopyObject {
+        self.submit(self.copy_command(from, key));
+    }
+
+    fn copy_command(&self, from: &str, key: &str) -> SessionCommand {
+        let source = self.current(from);
+        SessionCommand::CopyObject(CopyObject {
             actor: ROOT,
             source: self.bucket(),
             source_key: from.to_owned(),
-            version: CopySource::Current(self.current(from).version),
+            version: CopySource::InClass {
+                version: source.version,
+                current: true,
+                class: source.class,
+            },
             target: self.bucket(),
             key: key.to_owned(),
             conditions: Conditions::default(),
@@ -89,7 +99,7 @@ impl Store {
             now: self.now(),
             metadata: Metadata::default(),
             checksum: None,
-        }));
+        })
     }
 
     /// Copies `source` in parts that begin amid its chunks.
@@ -330,5 +340,19 @@ fn chunks_that_have_yet_to_follow_do_so_after_an_append() {
     assert_eq!(
         (store.chunks("THREE", 2), store.status().transitions_pending),
         (300, 0)
+    );
+}
+
+#[test]
+fn a_copy_is_refused_when_its_source_has_changed_its_class_since_it_was_read() {
+    let mut store = with_source(1);
+    store.set_rules(&[to("ONE", "source", 1)]);
+    store.after(0);
+    let stale = store.copy_command("source", "copy");
+    store.after(2 * DAY_MS);
+    assert_eq!(store.current("source").class, "ONE");
+    assert_eq!(
+        store.world.submit(store.session, stale),
+        Reply::Refused(Rejection::SourceChanged)
     );
 }

@@ -313,6 +313,14 @@ impl<'a> Source<'a> {
 
     /// What commands name it by.
     pub(super) fn reference(&self) -> command::CopySource {
+        // Rules that are set after this look make the bucket's settings stale, which refuses the command too.
+        if self.bucket.features.lifecycle.is_some() {
+            return command::CopySource::InClass {
+                version: self.version.version,
+                current: self.name.version.is_none(),
+                class: self.version.class.clone(),
+            };
+        }
         match self.name.version {
             Some(_) => command::CopySource::Named(self.version.version),
             None => command::CopySource::Current(self.version.version),
