@@ -1,0 +1,87 @@
+// Calls of the admin API, S3 and IAM as the signed-in user. All throw ApiError.
+
+import { errorOf, parseJson, type Query, queryString, send } from "./http";
+import { activeToken, checkSession, sessionEnded, sessionState, TOKEN_HEADER } from "./session";
+import { child, parseXml, type Xml } from "./xml";
+
+type Method = "GET" | "HEAD" | "POST" | "PUT" | "DELETE";
+
+/** The admin API: `admin<Status>("GET", "status")`. `path` follows /v1/, `body` is sent as JSON. */
+export async function admin<T = unknown>(
+  method: Method,
+  path: string,
+  { query, body, signal }: { query?: Query; body?: unknown; signal?: AbortSignal } = {},
+): Promise<T> {
+  const response = await request(`api/v1/${path}${queryString(query)}`, { method, signal, ...json(body) });
+  return parseJson<T>((await response.text()) || "null");
+}
+
+/** The URL of an S3 request: `s3Url({ bucket, key, versionId })`. */
+export function s3Url(query: Query): string {
+  return `api/s3${queryString(query)}`;
+}
+
+/** S3: `s3("PUT", { bucket, versioning: "" }, { body })`. */
+export function s3(method: Method, query: Query, init: RequestInit = {}): Promise<Response> {
+  return request(s3Url(query), { ...init, method });
+}
+
+/** The root element of an S3 answer. Copies and completions may fail after their 200: that throws too. */
+export async function s3Xml(method: Method, query: Query, init?: RequestInit): Promise<Xml> {
+  const body = (await (await s3(method, query, init)).text()).trimStart();
+  const root = parseXml(body);
+  if (root.name === "Error") throw errorOf(500, body);
+  return root;
+}
+
+/** The result element of an IAM action, if it has one. */
+export async function iam(
+  action: string,
+  parameters: Query = {},
+  signal?: AbortSignal,
+): Promise<Xml | undefined> {
+  const response = await request("api/iam", {
+    method: "POST",
+    headers: { "content-type": "application/x-www-form-urlencoded" },
+    body: queryString({ Action: action, Version: "2010-05-08", ...parameters }).slice(1),
+    signal,
+  });
+  return child(parseXml(await response.text()), `${action}Result`);
+}
+
+/** A presigned GET that lasts `seconds` (1 to 604800). */
+export async function presign(link: {
+  bucket: string;
+  key: string;
+  version_id?: string;
+  seconds: number;
+  endpoint?: string;
+}): Promise<string> {
+  return (await (await request("api/link", { method: "POST", ...json(link) })).json()).url;
+}
+
+/** Sends a request with the token. If the session has ended, waits for the next sign-in and sends it again. */
+export async function request(url: string, init: RequestInit): Promise<Response> {
+  for (;;) {
+    const token = await activeToken(init.signal);
+    const headers = new Headers(init.headers);
+    headers.set(TOKEN_HEADER, token);
+    const response = await send(url, { ...init, headers });
+    if (response.ok) return response;
+    const error = errorOf(response.status, await response.text());
+    if (error.status === 401) {
+      sessionEnded(token);
+      continue;
+    }
+    if (error.code !== "InvalidToken") throw error;
+    // A sign-in in another tab replaces the cookie, and with it the token.
+    await checkSession();
+    if (sessionState.value.session?.token === token) throw error;
+  }
+}
+
+function json(body: unknown): RequestInit {
+  return body === undefined
+    ? {}
+    : { headers: { "content-type": "application/json" }, body: JSON.stringify(body) };
+}

@@ -1,0 +1,128 @@
+// The frame around every page: navigation, who is signed in, uploads and toasts.
+
+import { useErrorBoundary, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { signOut, useSession } from "../api/session";
+import { UploadTray } from "../buckets";
+import { href, useRoute } from "../router";
+import { Button, Card, Empty, ErrorNotice, Icon, Name, PageHeader, toastError } from "../ui";
+import { Toasts } from "../ui/Toasts";
+import { SECTIONS, type Section } from "./sections";
+import { ThemeSwitch } from "./ThemeSwitch";
+
+export function Layout() {
+  const { root } = useSession();
+  const { path } = useRoute();
+  const listed = SECTIONS.filter((section) => root || !section.others);
+  const current = path.length ? SECTIONS.find((section) => section.path === path[0]) : listed[0];
+  const main = useRef<HTMLElement>(null);
+  useLayoutEffect(() => {
+    if (!main.current?.contains(document.activeElement)) main.current?.focus();
+    scrollTo(0, 0);
+  }, [href(path)]);
+  return (
+    <div class="layout">
+      <Sidebar sections={listed} current={current} onSkip={() => main.current?.focus()} />
+      <main ref={main} tabIndex={-1} class="page">
+        {current && (root || current.others !== "refused") ? (
+          <Content key={current.path} section={current} />
+        ) : (
+          <NoPage section={current} />
+        )}
+      </main>
+      <UploadTray />
+      <Toasts />
+    </div>
+  );
+}
+
+function Sidebar({
+  sections,
+  current,
+  onSkip,
+}: {
+  sections: Section[];
+  current?: Section;
+  onSkip: () => void;
+}) {
+  const session = useSession();
+  const [open, setOpen] = useState(false);
+  return (
+    <header class={open ? "sidebar open" : "sidebar"}>
+      <button type="button" class="button skip" onClick={onSkip}>
+        Skip to content
+      </button>
+      <div class="row spread">
+        <a class="brand" href={href([])}>
+          <img src="icon.svg" alt="" width={28} height={28} />
+          Ullage
+        </a>
+        <span class="menu-button">
+          <Button
+            kind="quiet"
+            icon={open ? "close" : "menu"}
+            label="Menu"
+            aria-expanded={open}
+            onClick={() => setOpen(!open)}
+          />
+        </span>
+      </div>
+      <nav aria-label="Main">
+        {sections.map((section) => (
+          <a
+            key={section.path}
+            href={href([section.path])}
+            aria-current={section === current ? "page" : undefined}
+            onClick={() => setOpen(false)}
+          >
+            <Icon name={section.icon} />
+            {section.title}
+          </a>
+        ))}
+      </nav>
+      <div class="signed-in">
+        <div>
+          <strong>
+            <Name value={session.user} />
+          </strong>
+          <p class="hint">Ullage {session.version}</p>
+        </div>
+        <ThemeSwitch />
+        <Button kind="quiet" icon="exit" label="Sign out" onClick={() => signOut().catch(toastError)} />
+      </div>
+    </header>
+  );
+}
+
+/** A page that fails takes neither the navigation nor running uploads with it. */
+function Content({ section }: { section: Section }) {
+  const [error, retry] = useErrorBoundary((thrown) => reportError(thrown));
+  if (!error) return <section.page />;
+  return (
+    <>
+      <PageHeader title="This page could not be shown" />
+      <ErrorNotice error={error} retry={retry} />
+    </>
+  );
+}
+
+function NoPage({ section }: { section?: Section }) {
+  const home = (
+    <a class="button" href={href([])}>
+      Go to the start page
+    </a>
+  );
+  return (
+    <>
+      <PageHeader title={section?.title ?? "Page not found"} />
+      <Card>
+        {section ? (
+          <Empty icon="lock" title="Not allowed" action={home}>
+            Only the store's root sees this page.
+          </Empty>
+        ) : (
+          <Empty icon="search" title="There is no page at this address" action={home} />
+        )}
+      </Card>
+    </>
+  );
+}

@@ -1,0 +1,9 @@
+import { PageHeader } from "../ui";
+
+export function BucketsPage() {
+  return <PageHeader title="Buckets" />;
+}
+
+export function UploadTray() {
+  return null;
+}

@@ -1,0 +1,14 @@
+// Where the console starts. The shared styles come first, so that a page's own win over them.
+
+import "./styles/tokens.css";
+import "./styles/base.css";
+import "./styles/components.css";
+import "./styles/forms.css";
+import { render } from "preact";
+import { watchSession } from "./api/session";
+import { App } from "./app/App";
+import { applyTheme } from "./app/ThemeSwitch";
+
+applyTheme();
+watchSession();
+render(<App />, document.getElementById("app") ?? document.body);

@@ -1,0 +1,102 @@
+// Modal dialogs. Each is open for as long as it is rendered: `{open && <Dialog onClose={…} />}`.
+
+import type { ComponentChildren } from "preact";
+import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { sessionState } from "../api/session";
+import { useAction } from "../hooks";
+import { useObservable } from "../observable";
+import { Button } from "./Button";
+import { TextField } from "./Fields";
+import { ErrorNotice } from "./States";
+
+interface Props {
+  title: ComponentChildren;
+  onClose: () => void;
+  wide?: boolean;
+  children?: ComponentChildren;
+}
+
+/** While `locked`, the user cannot close it. Buttons go into a last child `<footer>`. */
+export function Dialog({ title, onClose, wide, locked, children }: Props & { locked?: boolean }) {
+  const ref = useRef<HTMLDialogElement>(null);
+  const id = useId();
+  // It steps aside for the sign-in page, and keeps what was typed.
+  const active = useObservable(sessionState).phase === "active";
+  useLayoutEffect(() => {
+    const dialog = ref.current;
+    if (!active || !dialog) return;
+    dialog.showModal();
+    dialog.querySelector<HTMLElement>(":is(input, select, textarea):enabled")?.focus();
+    return () => dialog.close();
+  }, [active]);
+  const closed = () => {
+    if (!active || !ref.current || ref.current.open) return;
+    if (locked) ref.current.showModal();
+    else onClose();
+  };
+  return (
+    <dialog
+      ref={ref}
+      class={wide ? "dialog wide" : "dialog"}
+      aria-labelledby={id}
+      onClose={closed}
+      onCancel={(event) => locked && event.preventDefault()}
+    >
+      <div class="dialog-title">
+        <h2 id={id}>{title}</h2>
+        {!locked && <Button kind="quiet" icon="close" label="Close" onClick={onClose} />}
+      </div>
+      <div class="stack">{children}</div>
+    </dialog>
+  );
+}
+
+interface FormProps extends Props {
+  /** The text of the button: a verb. */
+  action: string;
+  /** The dialog closes when this is done, and shows what it throws. */
+  onSubmit: () => unknown;
+  danger?: boolean;
+  disabled?: boolean;
+}
+
+export function FormDialog({ action, onSubmit, danger, disabled, children, ...dialog }: FormProps) {
+  const { busy, error, run } = useAction();
+  const submit = (event: Event) => {
+    event.preventDefault();
+    event.stopPropagation();
+    run(async () => {
+      await onSubmit();
+      dialog.onClose();
+    });
+  };
+  return (
+    <Dialog {...dialog} locked={busy}>
+      <form class="stack" onSubmit={submit}>
+        {children}
+        <ErrorNotice error={error} />
+        <footer>
+          <Button onClick={dialog.onClose} disabled={busy}>
+            Cancel
+          </Button>
+          <Button type="submit" kind={danger ? "danger" : "primary"} busy={busy} disabled={disabled}>
+            {action}
+          </Button>
+        </footer>
+      </form>
+    </Dialog>
+  );
+}
+
+/** A second look before something is destroyed. With `typed`, the user has to type that text first. */
+export function Confirm({ typed, children, disabled, ...form }: FormProps & { typed?: string }) {
+  const [text, setText] = useState("");
+  return (
+    <FormDialog danger {...form} disabled={disabled || (typed !== undefined && text.trim() !== typed.trim())}>
+      {children}
+      {typed !== undefined && (
+        <TextField label={`Type “${typed}” to confirm`} value={text} onChange={setText} />
+      )}
+    </FormDialog>
+  );
+}

@@ -1,0 +1,128 @@
+// Labelled controls. Each takes `value` and gives the new one to `onChange` as it is typed.
+
+import type { ComponentChildren, InputHTMLAttributes } from "preact";
+import { useId } from "preact/hooks";
+
+interface Props<T> {
+  label: string;
+  hint?: ComponentChildren;
+  value: T;
+  onChange: (value: T) => void;
+  disabled?: boolean;
+}
+
+type InputProps = Pick<
+  InputHTMLAttributes,
+  | "placeholder"
+  | "required"
+  | "autofocus"
+  | "autocomplete"
+  | "name"
+  | "min"
+  | "max"
+  | "step"
+  | "maxLength"
+  | "inputMode"
+> & { type?: "text" | "password" | "number" | "search" | "url" | "date" | "datetime-local" };
+
+// Names and keys are not prose.
+const VERBATIM = { autocomplete: "off", autocapitalize: "off", spellcheck: false } as const;
+
+export function TextField({ label, hint, onChange, ...rest }: Props<string> & InputProps) {
+  return (
+    <Field label={label} hint={hint}>
+      {(ids) => (
+        <input {...VERBATIM} {...ids} {...rest} onInput={(event) => onChange(event.currentTarget.value)} />
+      )}
+    </Field>
+  );
+}
+
+export function TextArea({
+  label,
+  hint,
+  onChange,
+  ...rest
+}: Props<string> & { rows?: number; placeholder?: string; readOnly?: boolean }) {
+  return (
+    <Field label={label} hint={hint}>
+      {(ids) => (
+        <textarea {...VERBATIM} {...ids} {...rest} onInput={(event) => onChange(event.currentTarget.value)} />
+      )}
+    </Field>
+  );
+}
+
+/** `options` are pairs of value and text. */
+export function SelectField<T extends string>({
+  label,
+  hint,
+  onChange,
+  options,
+  ...rest
+}: Props<T> & { options: readonly (readonly [T, string])[]; required?: boolean }) {
+  return (
+    <Field label={label} hint={hint}>
+      {(ids) => (
+        <select {...ids} {...rest} onChange={(event) => onChange(event.currentTarget.value as T)}>
+          {options.map(([value, text]) => (
+            <option key={value} value={value}>
+              {text}
+            </option>
+          ))}
+        </select>
+      )}
+    </Field>
+  );
+}
+
+export function Checkbox({ label, hint, value, onChange, disabled }: Props<boolean>) {
+  return (
+    <Field label={label} hint={hint} layout="checkbox">
+      {(ids) => (
+        <input
+          type="checkbox"
+          {...ids}
+          checked={value}
+          disabled={disabled}
+          onChange={(event) => onChange(event.currentTarget.checked)}
+        />
+      )}
+    </Field>
+  );
+}
+
+/** A filter above a list. */
+export function SearchField({ label, value, onChange }: Props<string>) {
+  return (
+    <input
+      {...VERBATIM}
+      type="search"
+      aria-label={label}
+      placeholder={label}
+      value={value}
+      onInput={(event) => onChange(event.currentTarget.value)}
+    />
+  );
+}
+
+function Field(props: {
+  label: string;
+  hint: ComponentChildren;
+  layout?: "checkbox";
+  children: (ids: { id: string; "aria-describedby"?: string }) => ComponentChildren;
+}) {
+  const id = useId();
+  const hintId = props.hint ? `${id}-hint` : undefined;
+  return (
+    <div class={props.layout ?? "field"}>
+      <label for={id}>{props.label}</label>
+      {props.children({ id, "aria-describedby": hintId })}
+      {hintId && (
+        <p id={hintId} class="hint">
+          {props.hint}
+        </p>
+      )}
+    </div>
+  );
+}

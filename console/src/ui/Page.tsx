@@ -1,0 +1,125 @@
+// What pages are built of.
+
+import type { ComponentChildren } from "preact";
+import { useEffect } from "preact/hooks";
+import { Icon } from "./Icon";
+import { Name, visibleName } from "./Name";
+
+export type Tone = "neutral" | "good" | "warn" | "bad" | "info";
+
+/** The page's one heading, which also names the tab. `children` are its actions. */
+export function PageHeader(props: {
+  title: string;
+  description?: ComponentChildren;
+  back?: { href: string; label: string };
+  children?: ComponentChildren;
+}) {
+  useEffect(() => {
+    document.title = `${visibleName(props.title)} · Ullage`;
+  }, [props.title]);
+  return (
+    <header class="page-header">
+      <div>
+        {props.back && (
+          <a class="back" href={props.back.href}>
+            <Icon name="left" />
+            {props.back.label}
+          </a>
+        )}
+        <h1>
+          <Name value={props.title} />
+        </h1>
+        {props.description && <p class="muted">{props.description}</p>}
+      </div>
+      {props.children && <div class="row">{props.children}</div>}
+    </header>
+  );
+}
+
+/** A section. A Table directly inside reaches from edge to edge. */
+export function Card(props: {
+  title?: ComponentChildren;
+  description?: ComponentChildren;
+  actions?: ComponentChildren;
+  children?: ComponentChildren;
+}) {
+  return (
+    <section class="card">
+      {(props.title || props.actions) && (
+        <header>
+          <div>
+            {props.title && <h2>{props.title}</h2>}
+            {props.description && <p class="muted">{props.description}</p>}
+          </div>
+          {props.actions && <div class="row">{props.actions}</div>}
+        </header>
+      )}
+      {props.children}
+    </section>
+  );
+}
+
+export function Badge({ tone = "neutral", children }: { tone?: Tone; children: ComponentChildren }) {
+  return <span class={`badge tone-${tone}`}>{children}</span>;
+}
+
+/** A bar of `parts` within `max`. `label` says the same in words; colours are like "var(--used)". */
+export function Meter({
+  label,
+  max,
+  parts,
+}: {
+  label: string;
+  max: number;
+  parts: { value: number; color?: string }[];
+}) {
+  return (
+    <div class="meter" role="img" aria-label={label} title={label}>
+      {parts.map(
+        ({ value, color }, index) =>
+          value > 0 && (
+            <span
+              key={index}
+              style={{ width: `${(100 * value) / Math.max(max, value)}%`, background: color }}
+            />
+          ),
+      )}
+    </div>
+  );
+}
+
+/** Links to the parts of a page, each with an address of its own. */
+export function Tabs({
+  label,
+  tabs,
+}: {
+  label: string;
+  tabs: { label: string; href: string; current: boolean }[];
+}) {
+  return (
+    <nav class="tabs" aria-label={label}>
+      {tabs.map((tab) => (
+        <a key={tab.href} href={tab.href} aria-current={tab.current ? "page" : undefined}>
+          {tab.label}
+        </a>
+      ))}
+    </nav>
+  );
+}
+
+/** Labels with their values; undefined ones are left out. */
+export function Facts({ facts }: { facts: Record<string, ComponentChildren> }) {
+  return (
+    <dl class="facts">
+      {Object.entries(facts).map(
+        ([label, value]) =>
+          value !== undefined && (
+            <div key={label}>
+              <dt>{label}</dt>
+              <dd>{value}</dd>
+            </div>
+          ),
+      )}
+    </dl>
+  );
+}
