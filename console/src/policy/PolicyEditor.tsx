@@ -1,0 +1,75 @@
+// The text of a policy, with templates and with checks while it is typed. Saving is the caller's.
+
+import { useMemo, useState } from "preact/hooks";
+import { Badge, Button, SelectField, TextArea } from "../ui";
+import { checkPolicy } from "./check";
+import { templates } from "./templates";
+
+const MOST_FINDINGS = 6;
+
+interface Props {
+  value: string;
+  onChange: (value: string) => void;
+  /** The bucket whose policy it is; none for that of a user or group. */
+  bucket?: string;
+  /** Leaves out templates that grant more than S3. */
+  s3Only?: boolean;
+}
+
+export function PolicyEditor({ value, onChange, bucket, s3Only }: Props) {
+  const offered = useMemo(() => templates({ bucket, s3Only }), [bucket, s3Only]);
+  const chosen = [...offered].find(([, text]) => text === value)?.[0] ?? "";
+  // What a template replaced, to go back to.
+  const [own, setOwn] = useState("");
+  const choose = (title: string) => {
+    if (!chosen) setOwn(value);
+    onChange(offered.get(title) ?? own);
+  };
+  return (
+    <div class="stack">
+      <SelectField
+        label="Template"
+        value={chosen}
+        onChange={choose}
+        options={[
+          ["", "None: your own text"],
+          ...[...offered.keys()].map((title) => [title, title] as const),
+        ]}
+      />
+      <TextArea label="Policy document" rows={16} value={value} onChange={onChange} />
+      <div class="row spread">
+        <div aria-live="polite" class="stack tight">
+          {value.trim() && <Findings text={value} bucket={bucket} />}
+        </div>
+        <Button small disabled={indentPolicy(value) === value} onClick={() => onChange(indentPolicy(value))}>
+          Indent
+        </Button>
+      </div>
+    </div>
+  );
+}
+
+/** A policy with a field on each line; text that is not JSON stays as it is. */
+export function indentPolicy(text: string): string {
+  try {
+    return JSON.stringify(JSON.parse(text.trim()), null, 2);
+  } catch {
+    return text;
+  }
+}
+
+function Findings({ text, bucket }: { text: string; bucket?: string }) {
+  const findings = [...new Map(checkPolicy(text, bucket).map(({ message, tone }) => [message, tone]))];
+  if (!findings.length)
+    return <p class="muted">No mistakes found. The store checks the rest when you save.</p>;
+  return (
+    <>
+      {findings.slice(0, MOST_FINDINGS).map(([message, tone]) => (
+        <p key={message}>
+          <Badge tone={tone}>{tone === "bad" ? "Mistake" : "Careful"}</Badge> {message}
+        </p>
+      ))}
+      {findings.length > MOST_FINDINGS && <p class="muted">And {findings.length - MOST_FINDINGS} more.</p>}
+    </>
+  );
+}

@@ -1,0 +1,109 @@
+// The console in a real Chromium: one browser for a file of tests, a fresh profile for each visit.
+
+import assert from "node:assert/strict";
+import { after } from "node:test";
+import { type Browser, type BrowserContext, chromium, type Page } from "playwright-core";
+import { bundle } from "../../scripts/bundle";
+import { startProxy } from "../../scripts/proxy";
+import type { Keys, Target } from "./client";
+import { screenshot } from "./looks";
+import { PATIENCE_MS } from "./wait";
+
+/** A name that this browser takes for 127.0.0.1, but not for a secure context: like a store on a LAN. */
+export const LAN_HOST = "ullage.test";
+
+let browser: Promise<Browser> | undefined;
+let fresh: ReturnType<typeof bundle> | undefined;
+after(async () => (await browser)?.close());
+
+interface Options {
+  /** False stays on the sign-in page. */
+  signIn?: boolean;
+  /** Origins beside the console's that the test itself opens. */
+  otherOrigins?: string[];
+  /** Reaches the store as LAN_HOST. */
+  lan?: boolean;
+}
+
+/**
+ * Opens `route` (like "#/buckets"), signs in as `target` and runs `steps`. Fails on any uncaught error of the page,
+ * violation of its content security policy, or request to another host.
+ */
+export async function visit(
+  target: Target,
+  route: string,
+  steps: (page: Page) => Promise<void>,
+  options: Options = {},
+): Promise<void> {
+  const context = await newContext();
+  const proxy = process.env.ULLAGE_CONSOLE_DEV
+    ? await startProxy(target.adminUrl, 0, () => (fresh ??= bundle({ minify: false })))
+    : undefined;
+  const url = new URL(`/console/${route}`, proxy?.url ?? target.adminUrl);
+  if (options.lan) url.hostname = LAN_HOST;
+  const problems = await watch(context, [url.origin, ...(options.otherOrigins ?? [])]);
+  const page = await context.newPage();
+  try {
+    await page.goto(url.href);
+    if (options.signIn !== false) await signIn(page, target);
+    await steps(page);
+    assert.deepEqual(problems, []);
+  } catch (error) {
+    const [shown] = await Promise.allSettled([page.locator("body").innerText(), screenshot(page, "failure")]);
+    console.error(problems, shown.status === "fulfilled" ? shown.value.slice(0, 3000) : "The page is gone.");
+    throw error;
+  } finally {
+    await context.close();
+    proxy?.stop();
+  }
+}
+
+/** Fills in the sign-in page, and waits for the console. */
+export async function signIn(page: Page, keys: Keys): Promise<void> {
+  const form = page.locator(".sign-in");
+  await form.getByLabel("Access key").fill(keys.accessKey);
+  await form.getByLabel("Secret key").fill(keys.secretKey);
+  await form.getByRole("button", { name: "Sign in" }).click();
+  await page.locator("main.page").waitFor();
+}
+
+/** Goes to a route without loading the page again. */
+export async function go(page: Page, route: string): Promise<void> {
+  await page.evaluate((hash) => location.assign(hash), route);
+}
+
+async function newContext(): Promise<BrowserContext> {
+  browser ??= chromium.launch({
+    executablePath: process.env.ULLAGE_CHROMIUM ?? "/usr/bin/chromium",
+    args: [
+      "--disable-gpu",
+      "--no-proxy-server",
+      `--host-resolver-rules=MAP ${LAN_HOST} 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.*`,
+    ],
+  });
+  const context = await (await browser).newContext({
+    viewport: { width: 1440, height: 900 },
+    locale: "en-GB",
+    timezoneId: "UTC",
+    reducedMotion: "reduce",
+  });
+  context.setDefaultTimeout(PATIENCE_MS);
+  // tsx wraps named functions in this helper, also in those that tests send to the page.
+  await context.addInitScript("globalThis.__name = (named) => named");
+  return context;
+}
+
+async function watch(context: BrowserContext, origins: string[]): Promise<string[]> {
+  const problems: string[] = [];
+  context.on("weberror", (failure) => problems.push(failure.error().stack || failure.error().message));
+  context.on("request", (request) => {
+    const { origin, protocol } = new URL(request.url());
+    if (protocol !== "data:" && !origins.includes(origin)) problems.push(`a request to ${request.url()}`);
+  });
+  await context.addInitScript(() =>
+    addEventListener("securitypolicyviolation", (event) =>
+      reportError(new Error(`${event.violatedDirective} forbids ${event.blockedURI} ${event.sample}`)),
+    ),
+  );
+  return problems;
+}

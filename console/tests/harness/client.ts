@@ -1,0 +1,94 @@
+// Signed requests that go past the console, to set a store up and to see what the console did to it.
+
+import assert from "node:assert/strict";
+import { createHash, randomBytes } from "node:crypto";
+import aws4 from "aws4";
+
+export interface Keys {
+  accessKey: string;
+  secretKey: string;
+}
+
+/** A store, and who uses it. The URLs have no path. */
+export interface Target extends Keys {
+  adminUrl: string;
+  s3Url: string;
+}
+
+interface Content {
+  body?: string | Buffer;
+  headers?: Record<string, string>;
+}
+
+/** S3's answer, whatever its status. `path` is percent-encoded, and may have a query. */
+export function tryS3(
+  target: Target,
+  method: string,
+  path: string,
+  content: Content = {},
+): Promise<Response> {
+  return signed(target, "s3", method, new URL(target.s3Url + path), content);
+}
+
+/** The body of S3's answer, which must be a success. */
+export async function s3(target: Target, method: string, path: string, content?: Content): Promise<string> {
+  return succeeded(await tryS3(target, method, path, content));
+}
+
+/** The admin API's answer, which must be a success. `path` follows /v1/. */
+export async function admin<T = unknown>(
+  target: Target,
+  method: string,
+  path: string,
+  body?: unknown,
+): Promise<T> {
+  const url = new URL(`${target.adminUrl}/v1/${path}`);
+  return JSON.parse(
+    await succeeded(await signed(target, "ullage", method, url, { body: JSON.stringify(body) })),
+  );
+}
+
+/** The XML of IAM's answer, which must be a success. */
+export async function iam(
+  target: Target,
+  action: string,
+  parameters: Record<string, string> = {},
+): Promise<string> {
+  const body = String(new URLSearchParams({ Action: action, Version: "2010-05-08", ...parameters }));
+  const headers = { "content-type": "application/x-www-form-urlencoded" };
+  return succeeded(await signed(target, "iam", "POST", new URL(target.s3Url), { body, headers }));
+}
+
+/** Makes a user. `policy` is "readwrite", "readonly", "none" or a document. */
+export async function createUser(root: Target, name: string, policy: string | object): Promise<Target> {
+  const [accessKey, secretKey] = [randomBytes(10).toString("hex"), randomBytes(20).toString("hex")];
+  await admin(root, "POST", "users", { name, policy, access_key: accessKey, secret_key: secretKey });
+  return { adminUrl: root.adminUrl, s3Url: root.s3Url, accessKey, secretKey };
+}
+
+function signed(keys: Keys, service: string, method: string, url: URL, { body = "", headers }: Content) {
+  const digest = createHash("sha256").update(body).digest("hex");
+  const request = aws4.sign(
+    {
+      service,
+      region: "us-east-1",
+      method,
+      host: url.host,
+      path: url.pathname + url.search,
+      body,
+      headers: { "content-type": "application/octet-stream", "X-Amz-Content-Sha256": digest, ...headers },
+    },
+    { accessKeyId: keys.accessKey, secretAccessKey: keys.secretKey },
+  );
+  return fetch(url, {
+    method,
+    headers: request.headers as Record<string, string>,
+    body: body.length ? (body as BodyInit) : undefined,
+  });
+}
+
+async function succeeded(response: Response): Promise<string> {
+  const body = await response.text();
+  assert.ok(response.ok, `${response.url}: ${response.status} ${body}`);
+  return body;
+}
