@@ -3,6 +3,7 @@
 use crate::api::s3::refusal::Refusal;
 use crate::api::s3::{S3Error, operations};
 use http::StatusCode;
+use prometheus::core::Collector as _;
 use prometheus::{
     Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, Opts, Registry,
 };
@@ -170,6 +171,24 @@ impl ServerMetrics {
         if let Some(refusal) = error.refusal() {
             self.refusals.with_label_values(&[refusal.label()]).inc();
         }
+    }
+
+    /// How many requests were answered with a status, as its three digits, for which `counts` holds.
+    pub(crate) fn requests_with(&self, counts: impl Fn(&str) -> bool) -> u64 {
+        let mut sum = 0;
+        for family in self.requests.collect() {
+            for metric in family.get_metric() {
+                if let [operation, status] = metric.get_label()
+                    && counts(status.value())
+                {
+                    sum += self
+                        .requests
+                        .with_label_values(&[operation.value(), status.value()])
+                        .get();
+                }
+            }
+        }
+        sum
     }
 
     fn of(&self, name: &'static str) -> OfOperation {

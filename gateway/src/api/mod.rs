@@ -11,3 +11,4 @@ pub mod outbox;
 pub mod reports;
 mod reservations;
 pub mod s3;
+mod signing;

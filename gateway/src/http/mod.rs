@@ -7,7 +7,7 @@ mod ending;
 mod limits;
 pub(crate) mod listener;
 
-use crate::api::admin::AdminApi;
+use crate::api::admin::{AdminApi, Console};
 use crate::api::context::{ApiContext, Readiness, RootKeys, S3Place, StoreSlot};
 use crate::api::iam::Issuers;
 use crate::api::limits::{LISTING_MEMORY, SELECT_MEMORY, SELECT_PAGE_MEMORY};
@@ -54,7 +54,7 @@ pub struct ServerSettings {
     pub answer_patience: Duration,
     /// TLS of the S3 listener; plain HTTP without it.
     pub tls: Option<PublicTls>,
-    /// Proxies in front of it.
+    /// Proxies in front of either listener.
     pub trusted_proxies: TrustedProxies,
     /// Whether the admin listener has [`crate::api::admin::BUCKET_METRICS`], which tells everybody what buckets hold.
     pub metrics_buckets: bool,
@@ -67,7 +67,7 @@ pub struct ServerSettings {
 pub struct Listeners {
     /// S3.
     pub s3: TcpListener,
-    /// Admin API, health and metrics.
+    /// Admin API, console, health and metrics.
     pub admin: TcpListener,
 }
 
@@ -134,12 +134,8 @@ pub fn run(
         let requests_ended = CancellationToken::new();
         let reporting = reports::work(Arc::clone(&shared), requests_ended.clone());
         let s3 = Arc::new(S3Api::new(Arc::clone(&shared), Arc::clone(&metrics)));
-        let admin = Arc::new(AdminApi::new(
-            shared,
-            parts.local_fats,
-            parts.registry,
-            metrics.admin_received.clone(),
-        ));
+        let admin = AdminApi::new(shared, parts.local_fats, parts.registry, Arc::clone(&metrics));
+        let admin = Arc::new(Console::new(admin, Arc::clone(&s3), Arc::clone(&metrics)));
         let connections = (metrics.s3_connections.clone(), metrics.admin_connections.clone());
         let manner = Manner {
             tls: settings.tls.clone(),
@@ -152,7 +148,7 @@ pub fn run(
         };
         let admin_manner = Manner {
             tls: None,
-            proxies: Arc::default(),
+            proxies: Arc::clone(&manner.proxies),
             steps: last.clone(),
         };
         let serving = async {

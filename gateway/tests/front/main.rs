@@ -15,6 +15,7 @@ mod bucket_settings;
 mod checksums;
 mod client;
 mod conditions;
+mod console;
 mod copies;
 mod edits;
 mod encryption;
@@ -62,6 +63,7 @@ use futures::future::BoxFuture;
 use metad::Metad;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -69,11 +71,12 @@ use ullage_gateway::api::context::{Readiness, RootKeys};
 use ullage_gateway::api::limits::ANSWER_PATIENCE;
 use ullage_gateway::cluster::local_fats::{LocalCopies, LocalCopy, LocalFatError, LocalFats};
 use ullage_gateway::data::store::{Store, StoreParts};
-use ullage_gateway::environment::{SystemClock, SystemRandomness};
+use ullage_gateway::environment::{Clock, SystemClock, SystemRandomness};
 use ullage_gateway::http::{Ending, Listeners, ServerParts, ServerSettings};
 use ullage_gateway::kek::Kek;
 use ullage_gateway::metrics::Metrics;
 use ullage_gateway::proxies::TrustedProxies;
+use ullage_model::cluster_time::WallTime;
 use ullage_model::ids::{CopyId, DeviceId, VendorId};
 use ullage_model::limits::INLINE_BYTES_MAX;
 
@@ -124,8 +127,26 @@ impl LocalFats for TablesOfAgents {
     }
 }
 
+/// The machine's clocks, with a wall clock that a test can put forward.
+#[derive(Debug, Default)]
+struct TestClock {
+    machine: SystemClock,
+    ahead_ms: AtomicU64,
+}
+
+impl Clock for TestClock {
+    fn monotonic(&self) -> Duration {
+        self.machine.monotonic()
+    }
+
+    fn wall(&self) -> WallTime {
+        WallTime(self.machine.wall().0 + self.ahead_ms.load(Ordering::Relaxed))
+    }
+}
+
 /// A running gateway.
 struct Gateway {
+    clock: Arc<TestClock>,
     agents: Arc<Agents>,
     metad: Arc<Metad>,
     store: Arc<Store>,
@@ -174,7 +195,7 @@ impl Gateway {
         set: impl FnOnce(&mut ServerSettings),
     ) -> Self {
         let random = Arc::new(SystemRandomness);
-        let clock = Arc::new(SystemClock::default());
+        let clock = Arc::new(TestClock::default());
         let registry = prometheus::Registry::new();
         let store = Store::start(StoreParts {
             name: "front".to_owned(),
@@ -222,11 +243,12 @@ impl Gateway {
             local_fats: Arc::new(TablesOfAgents(Arc::clone(&agents))),
             registry,
             ready: ready.clone(),
-            clock,
+            clock: clock.clone(),
             random,
         };
         let running = ullage_gateway::http::run(listeners, settings, parts, shutdown.clone());
         Self {
+            clock,
             agents,
             metad,
             store,

@@ -199,6 +199,7 @@ const ADMIN_RULES: &[(&str, &str, Admin)] = &[
     ("PUT", "/v1/reservations/{}", Admin::Root),
     ("DELETE", "/v1/reservations/{}", Admin::Root),
     ("GET", "/v1/paths", Admin::Root),
+    ("GET", "/v1/rates", Admin::Root),
     ("GET", "/v1/accounts", Admin::Root),
     ("POST", "/v1/accounts", Admin::Root),
     ("DELETE", "/v1/accounts", Admin::Root),

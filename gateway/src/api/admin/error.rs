@@ -1,6 +1,7 @@
 //! The admin API's errors: a status, a code for programs, a message for people.
 
 use crate::api::s3::S3Error;
+use crate::api::signing::Unsignable;
 use crate::cluster::local_fats::LocalFatError;
 use crate::error::Error;
 use http::StatusCode;
@@ -62,6 +63,12 @@ impl AdminError {
 impl From<S3Error> for AdminError {
     fn from(error: S3Error) -> Self {
         Self::new(error.status(), error.code().as_str(), error.message())
+    }
+}
+
+impl From<Unsignable> for AdminError {
+    fn from(error: Unsignable) -> Self {
+        Self::invalid(error.to_string())
     }
 }
 

@@ -19,10 +19,9 @@ use super::error::{AdminError, Result};
 use super::{AdminApi, Call, JSON, audits, buckets, history, members, upgrade, upkeep, what_if, whole, why};
 use crate::api::s3::io::answer_body::AnswerBody;
 use crate::cluster::metad_client::BackupBytes;
-use documents::json;
 use http::{HeaderValue, Response, StatusCode, header};
 
-pub(super) use documents::document;
+pub(super) use documents::{document, json, read};
 pub(super) use fat::{SpanPages, object_named};
 use routes::Route;
 pub(super) use routes::route;
@@ -92,6 +91,7 @@ impl AdminApi {
             Route::ExtendReservation(name) => json(&reservations::extend(call, &name).await?),
             Route::ReturnReservation(name) => json(&reservations::give_back(call, &name).await?),
             Route::Leases => json(&room::leases(call).await?),
+            Route::Rates => json(&self.counters.totals(&self.shared)),
             Route::Paths => json(&room::paths(call)),
             Route::Accounts => json(&accounts::list(call).await?),
             Route::CreateAccount => json(&accounts::create(call, &self.shared.root.access_key).await?),

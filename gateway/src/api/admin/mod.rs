@@ -1,17 +1,19 @@
 //! The admin listener: health and metrics for everybody who reaches the port, and under `/v1/` a JSON API for
 //! callers who sign their requests with Signature Version 4 for the service `ullage`. The root keys may do
-//! everything, users may see the FAT of their own objects.
+//! everything, users may see the FAT of their own objects. The web console (`console/`) stands in front of it.
 
 mod audits;
 mod bucket_metrics;
 mod buckets;
 mod class_views;
+mod console;
 mod error;
 mod fat_views;
 mod handlers;
 mod history;
 mod members;
 mod past;
+mod rates;
 mod summary;
 mod upgrade;
 mod upkeep;
@@ -23,6 +25,7 @@ mod why;
 use crate::api::audit::{AUDIT, AuditLine};
 use crate::api::context::{Api, ApiContext};
 use crate::api::limits::ADMIN_BODY_BYTES_MAX;
+use crate::api::metrics::ServerMetrics;
 use crate::api::s3::call::authorize::Caller;
 use crate::api::s3::io::answer_body::AnswerBody;
 use crate::api::s3::io::request_body::{RequestBody, document_memory};
@@ -45,9 +48,10 @@ use tracing::{error, info};
 use ullage_transport::health;
 
 pub use bucket_metrics::BUCKET_METRICS;
+pub(crate) use console::Console;
 pub use handlers::{ROUTES, USER_ROUTES};
-/// The routes that need no signature, all of them but [`BUCKET_METRICS`] where the settings ask for it. They tell nothing
-/// of what is stored.
+/// The routes that need no signature, all of them but the console's, and [`BUCKET_METRICS`] where the settings ask for it. They
+/// tell nothing of what is stored.
 pub use ullage_transport::health::PUBLIC_ROUTES;
 
 /// Name of the service in signatures.
@@ -65,6 +69,7 @@ pub(crate) struct AdminApi {
     endpoint: Endpoint,
     documents: Budget,
     received: IntCounter,
+    counters: rates::Counters,
 }
 
 /// An authenticated request of the API.
@@ -107,15 +112,16 @@ impl AdminApi {
         shared: Arc<ApiContext>,
         local_fats: Arc<dyn LocalFats>,
         registry: Registry,
-        received: IntCounter,
+        metrics: Arc<ServerMetrics>,
     ) -> Self {
         Self {
+            received: metrics.admin_received.clone(),
+            counters: rates::Counters::new(&shared, metrics),
             shared,
             local_fats,
             registry,
             endpoint: Endpoint::default(),
             documents: document_memory(),
-            received,
         }
     }
 
@@ -232,7 +238,7 @@ impl Api for AdminApi {
             Some(response) => Some(response),
             None => self.of_buckets(&parts).await,
         };
-        let mut response = match open {
+        let response = match open {
             Some(response) => response,
             None => {
                 let performed = Box::pin(self.perform(&parts, &mut body));
@@ -244,12 +250,21 @@ impl Api for AdminApi {
                 }))
             }
         };
-        body.settle().await.apply(&parts, &mut response);
-        if parts.method == Method::HEAD {
-            *response.body_mut() = AnswerBody::Whole(None);
-        }
-        response
+        settled(&parts, body, response).await
     }
+}
+
+/// `response` as it is sent, once the rest of the request's body is done away with.
+async fn settled(
+    parts: &Parts,
+    body: RequestBody,
+    mut response: Response<AnswerBody>,
+) -> Response<AnswerBody> {
+    body.settle().await.apply(parts, &mut response);
+    if parts.method == Method::HEAD {
+        *response.body_mut() = AnswerBody::Whole(None);
+    }
+    response
 }
 
 fn answer_of(performed: Result<Response<AnswerBody>>) -> Response<AnswerBody> {

@@ -68,6 +68,8 @@ pub(super) struct VendorUpkeep {
     /// Bytes of copies that it still has.
     used: u64,
     bytes_per_second: u64,
+    /// Copies that are on their way from it.
+    in_flight: u64,
     /// Until it is empty, if it is drained and copies are going.
     time_left: Option<String>,
     strain: Option<&'static str>,
@@ -268,6 +270,7 @@ fn shown_vendor(
         plan: plan_in_a_word(&plan, state, now),
         used,
         bytes_per_second: rate,
+        in_flight: known.map_or(0, |it| it.in_flight),
         time_left,
         strain: known.and_then(|it| it.strain).map(|strain| match strain {
             Strain::Full => "full",

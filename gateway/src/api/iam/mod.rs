@@ -45,7 +45,7 @@ use ullage_model::namespace::identity::{DOCUMENT_BYTES_MAX, Rights};
 /// The `operation` of all these requests in metrics.
 pub(crate) const OPERATION: &str = "IamOrSts";
 /// Most bytes of a form: the longest policy with each byte escaped, and as much again for all else.
-const FORM_BYTES_MAX: u64 = 2 * 3 * DOCUMENT_BYTES_MAX as u64;
+pub(crate) const FORM_BYTES_MAX: u64 = 2 * 3 * DOCUMENT_BYTES_MAX as u64;
 /// How often a request is judged anew when others overtake it; Terraform sends ten at a time.
 const STALE_RETRIES: usize = 16;
 /// The parameters that the audit log has: what was changed, and never a document or a secret.
@@ -141,26 +141,49 @@ impl<'a> Asked<'a> {
     /// Answers, whatever goes wrong.
     pub(crate) fn answer(self, body: &'a mut RequestBody) -> BoxFuture<'a, Reply> {
         Box::pin(async move {
-            let id = format!("{:016X}", self.request_id);
-            let reply = match self.read(body, &id).await {
-                Err(error) => refusal(Service::Iam, &error, &id),
-                Ok((request, form)) => match self.perform(&request, &form).await {
-                    Ok(document) => Reply::xml(document),
-                    Err(error) => refusal(Service::of(request.work), &error, &id),
-                },
-            };
-            reply.with_headers([("content-type", "text/xml".to_owned()), ("x-amzn-requestid", id)])
+            match self.read(body).await {
+                Ok(form) => self.answer_form(form).await,
+                Err(error) => self.with_headers(refusal(Service::Iam, &error, &self.id())),
+            }
         })
     }
 
-    async fn read(&self, body: &mut RequestBody, id: &str) -> Result<(Request<'a>, Bytes)> {
+    /// As [`Asked::answer`], when the body has been read.
+    pub(crate) fn answer_form(self, form: Bytes) -> BoxFuture<'a, Reply> {
+        Box::pin(async move {
+            let reply = match self.request(&form) {
+                Err(error) => refusal(Service::Iam, &error, &self.id()),
+                Ok(request) => match self.perform(&request, &form).await {
+                    Ok(document) => Reply::xml(document),
+                    Err(error) => refusal(Service::of(request.work), &error, &request.id),
+                },
+            };
+            self.with_headers(reply)
+        })
+    }
+
+    fn id(&self) -> String {
+        format!("{:016X}", self.request_id)
+    }
+
+    fn with_headers(&self, reply: Reply) -> Reply {
+        reply.with_headers([
+            ("content-type", "text/xml".to_owned()),
+            ("x-amzn-requestid", self.id()),
+        ])
+    }
+
+    async fn read(&self, body: &mut RequestBody) -> Result<Bytes> {
         let body_use = BodyUse::Document {
             bytes_max: FORM_BYTES_MAX,
             checksummed: false,
         };
         let plan = BodyPlan::new(self.head, &Authenticated::anonymous(self.head)?, body_use)?;
-        let form = body.document(plan, self.memory).await?;
-        let parameters = Parameters::parse(self.head, &form)?;
+        Ok(body.document(plan, self.memory).await?)
+    }
+
+    fn request(&self, form: &[u8]) -> Result<Request<'a>> {
+        let parameters = Parameters::parse(self.head, form)?;
         let name = parameters
             .get("Action")
             .ok_or_else(|| IamError::bad("MissingAction", "The request names no Action."))?;
@@ -170,10 +193,10 @@ impl<'a> Asked<'a> {
                 format!("The action {name:.64} is not offered by this store."),
             )
         })?;
-        let request = Request {
+        Ok(Request {
             shared: self.shared,
             store: self.store,
-            id: id.to_owned(),
+            id: self.id(),
             action,
             work,
             parameters,
@@ -182,8 +205,7 @@ impl<'a> Asked<'a> {
             now: self.shared.clock.wall(),
             web_subject: OnceLock::new(),
             made_key: OnceLock::new(),
-        };
-        Ok((request, form))
+        })
     }
 
     async fn perform(&self, request: &Request<'_>, form: &[u8]) -> Result<String> {

@@ -6,13 +6,9 @@ use crate::api::s3::call::convert::time;
 use crate::api::s3::checksum::{Checksum, ChecksumAlgorithm};
 use crate::api::s3::percent::{Slash, encode};
 use crate::api::s3::xml::Element;
+use crate::api::signing::{self, Signer};
 use crate::environment::Clock;
-use aws_credential_types::Credentials;
-use aws_sigv4::http_request::{
-    PayloadChecksumKind, PercentEncodingMode, SignableBody, SignableRequest, SigningSettings,
-    UriPathNormalizationMode, sign,
-};
-use aws_sigv4::sign::v4;
+use aws_sigv4::http_request::SignableBody;
 use bytes::Bytes;
 use http::header::CONTENT_LENGTH;
 use http::{HeaderMap, Method, StatusCode};
@@ -151,16 +147,8 @@ impl Remote {
 
     /// Sends a request, whatever it is answered.
     pub(super) async fn send(&self, mut request: Request<'_>) -> Result<Answer, Failure> {
-        // URLs resolve `.` and `..`, which would lead to another key or another bucket. Between encoded slashes they stay.
-        let is_dots = |segment: &str| matches!(segment, "." | "..");
-        if is_dots(request.key) {
-            return Err(Failure::Permanent("a URL cannot name this key".to_owned()));
-        }
-        let slash = if request.key.split('/').any(is_dots) {
-            Slash::Encode
-        } else {
-            Slash::Keep
-        };
+        let slash = signing::slashes_of(request.key)
+            .ok_or_else(|| Failure::Permanent("a URL cannot name this key".to_owned()))?;
         let bytes = request.payload.bytes;
         let mut sent = self
             .client
@@ -216,37 +204,21 @@ impl Remote {
     }
 
     fn signature(&self, request: &Request<'_>) -> Result<Headers, Failure> {
-        let identity =
-            Credentials::new(&self.access_key, self.secret_key.as_str(), None, None, "target").into();
-        let mut settings = SigningSettings::default();
-        settings.percent_encoding_mode = PercentEncodingMode::Single;
-        settings.uri_path_normalization_mode = UriPathNormalizationMode::Disabled;
-        settings.payload_checksum_kind = PayloadChecksumKind::XAmzSha256;
-        let parameters = v4::SigningParams::builder()
-            .identity(&identity)
-            .region(&self.region)
-            .name("s3")
-            .time(time(self.clock.wall()).to_system_time())
-            .settings(settings)
-            .build()
-            .map_err(Failure::of)?;
+        let signer = Signer {
+            access_key: &self.access_key,
+            secret_key: &self.secret_key,
+            region: &self.region,
+            service: "s3",
+            now: time(self.clock.wall()),
+        };
+        let url = self.url_of(request, Slash::Keep);
         let headers = request
             .headers
             .iter()
             .map(|(name, value)| (name.as_str(), value.as_str()));
         let body = SignableBody::Precomputed(hex::encode(request.payload.sha256.bytes()));
-        let signed = SignableRequest::new(
-            request.method.as_str(),
-            self.url_of(request, Slash::Keep),
-            headers,
-            body,
-        )
-        .and_then(|signable| sign(signable, &parameters.into()))
-        .map_err(|error| Failure::Permanent(format!("the request cannot be signed: {error}")))?;
-        let (instructions, _) = signed.into_parts();
-        Ok(instructions
-            .headers()
-            .map(|(name, value)| (name.to_owned(), value.to_owned()))
-            .collect())
+        signer
+            .headers(request.method.as_str(), &url, headers, body)
+            .map_err(|error| Failure::Permanent(error.to_string()))
     }
 }

@@ -13,7 +13,7 @@ pub(in crate::api::admin) fn document<T: DeserializeOwned>(call: &Call) -> Resul
 }
 
 /// A document, however its author's editor saved it.
-fn read<T: DeserializeOwned>(document: &[u8]) -> Result<T> {
+pub(in crate::api::admin) fn read<T: DeserializeOwned>(document: &[u8]) -> Result<T> {
     let wrong =
         |error: &dyn std::fmt::Display| AdminError::invalid(format!("the document cannot be read: {error}"));
     let text = text::decode(document).map_err(|error| wrong(&error))?;
@@ -21,7 +21,7 @@ fn read<T: DeserializeOwned>(document: &[u8]) -> Result<T> {
 }
 
 /// An answer as JSON.
-pub(super) fn json<T: Serialize>(answer: &T) -> Result<Vec<u8>> {
+pub(in crate::api::admin) fn json<T: Serialize>(answer: &T) -> Result<Vec<u8>> {
     serde_json::to_vec(answer).map_err(|error| {
         tracing::error!(%error, "cannot write JSON");
         AdminError::new(

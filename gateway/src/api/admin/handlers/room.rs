@@ -33,7 +33,7 @@ pub(super) async fn status(call: &Call, s3: Option<String>) -> Result<Status> {
     Ok(shown)
 }
 
-/// All vendors with their devices.
+/// All vendors with their devices. With `device_paths=false` no vendor is asked where these are, so a silent one delays nothing.
 pub(super) async fn vendors(call: &Call, local_fats: &dyn LocalFats) -> Result<Vec<Vendor>> {
     let rows = call.store.vendors().await?.into_iter();
     let plans = call
@@ -43,7 +43,10 @@ pub(super) async fn vendors(call: &Call, local_fats: &dyn LocalFats) -> Result<V
         .map_or_else(|_| Vec::new(), |upkeep| upkeep.vendors);
     let (plans, now) = (&plans, call.store.status().await?.cluster_time);
     let shown = rows.map(|(row, rooms)| async move {
-        let paths = local_fats.device_paths(row.vendor).await;
+        let paths = match call.parameter("device_paths") {
+            Some("false") => Vec::new(),
+            _ => local_fats.device_paths(row.vendor).await,
+        };
         let known = plans.iter().find(|it| it.vendor == row.vendor);
         let plan = known.map(|it| it.plan).unwrap_or_default();
         let quarantined = known.map(|it| it.quarantined).unwrap_or_default();

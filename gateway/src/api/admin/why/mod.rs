@@ -93,8 +93,11 @@ struct Found {
 }
 
 /// Why the copies of an object lie where they do.
+/// With `offset`, only the chunk that begins at this byte is listed; the sums stay those of all.
 pub(super) async fn of_object(call: &Call) -> Result<Why> {
     let (bucket, key) = (call.required("bucket")?, call.required("key")?);
+    let only = call.parameter("offset").map(str::parse::<u64>).transpose();
+    let only = only.map_err(|_| AdminError::invalid("offset is not a number of bytes"))?;
     let version = object_named(call).await?;
     let vendors = call.store.vendors().await?.into_iter();
     let names: BTreeMap<VendorId, String> = vendors.map(|(row, _)| (row.vendor, row.name)).collect();
@@ -137,6 +140,7 @@ pub(super) async fn of_object(call: &Call) -> Result<Why> {
             format!("{chunks} chunks, {unnoted} of them stored before selections were remembered")
         }
     };
+    chunks.retain(|chunk| only.is_none_or(|offset| chunk.offset == offset));
     Ok(Why {
         summary: format!("{bucket}/{key}: {place}; class {} ({rule})", version.class),
         bucket: bucket.to_owned(),

@@ -1,0 +1,70 @@
+//! The files of the console's page, built from `console/` and compiled in. They are public, and tell nothing of the store.
+
+use super::browser;
+use crate::api::admin::{TEXT, whole};
+use crate::api::s3::io::answer_body::AnswerBody;
+use bytes::Bytes;
+use http::request::Parts;
+use http::{HeaderValue, Method, Response, StatusCode, header};
+use std::sync::LazyLock;
+
+macro_rules! built {
+    ($name:literal) => {
+        include_bytes!(concat!(env!("CARGO_MANIFEST_DIR"), "/../console/dist/", $name))
+    };
+}
+
+/// Path, content type and bytes.
+static FILES: [(&str, &str, &[u8]); 4] = [
+    ("/console/", "text/html; charset=utf-8", built!("index.html")),
+    (
+        "/console/app.js",
+        "text/javascript; charset=utf-8",
+        built!("app.js"),
+    ),
+    ("/console/app.css", "text/css; charset=utf-8", built!("app.css")),
+    ("/console/icon.svg", "image/svg+xml", built!("icon.svg")),
+];
+
+/// One entity tag for all of them.
+static ETAG: LazyLock<String> = LazyLock::new(|| {
+    let mut digest = blake3::Hasher::new();
+    for (_, _, bytes) in &FILES {
+        digest.update(bytes);
+    }
+    format!("\"{}\"", digest.finalize().to_hex())
+});
+
+/// One of the files, or the way to the page for a browser that was given the port alone; `None` for any other request.
+pub(super) fn answer(parts: &Parts) -> Option<Response<AnswerBody>> {
+    if !matches!(parts.method, Method::GET | Method::HEAD) {
+        return None;
+    }
+    let has = |name, part: &str| {
+        let value = parts
+            .headers
+            .get::<header::HeaderName>(name)
+            .and_then(|value| value.to_str().ok());
+        value.is_some_and(|value| value.contains(part))
+    };
+    let path = parts.uri.path();
+    if path == "/console" || (path == "/" && has(header::ACCEPT, "text/html")) {
+        let mut response = whole(StatusCode::FOUND, TEXT, Bytes::new());
+        // Relative, so that a proxy may put a path in front.
+        response
+            .headers_mut()
+            .insert(header::LOCATION, HeaderValue::from_static("console/"));
+        return Some(response);
+    }
+    let (_, kind, bytes) = FILES.iter().find(|(known, ..)| *known == path)?;
+    let mut response = if has(header::IF_NONE_MATCH, &ETAG) {
+        whole(StatusCode::NOT_MODIFIED, kind, Bytes::new())
+    } else {
+        whole(StatusCode::OK, kind, Bytes::from_static(bytes))
+    };
+    response
+        .headers_mut()
+        .insert(header::ETAG, HeaderValue::from_static(ETAG.as_str()));
+    browser::guard_page(response.headers_mut());
+    Some(response)
+}
