@@ -8,6 +8,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use ullage_gateway::api::admin::{ROUTES, USER_ROUTES};
+use ullage_gateway::api::s3::checksum::{Checksum, ChecksumAlgorithm};
 use ullage_gateway::kek::Kek;
 use ullage_gateway::proxies::TrustedProxies;
 
@@ -338,7 +339,8 @@ async fn objects_never_run_and_no_rule_of_a_bucket_opens_them_to_other_pages() {
     let root = Browser::of_root(&gateway).await;
     let rules = "<CORSConfiguration><CORSRule><AllowedOrigin>http://other.test</AllowedOrigin>\
         <AllowedMethod>GET</AllowedMethod></CORSRule></CORSConfiguration>";
-    root.send("PUT", "s3?bucket=cellar&cors", &[], rules)
+    let md5 = Checksum::of(ChecksumAlgorithm::Md5, rules.as_bytes()).to_base64();
+    root.send("PUT", "s3?bucket=cellar&cors", &[("content-md5", &md5)], rules)
         .await
         .expect(200);
     let stored = [
