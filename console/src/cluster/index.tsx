@@ -1,13 +1,8 @@
-import { PageHeader } from "../ui";
+// The pages about the cluster itself.
 
-export function OverviewPage() {
-  return <PageHeader title="Overview" />;
-}
+import "./cluster.css";
+import "./map/map.css";
 
-export function MapPage() {
-  return <PageHeader title="Map" />;
-}
-
-export function VendorsPage() {
-  return <PageHeader title="Vendors" />;
-}
+export { MapPage } from "./map/MapPage";
+export { OverviewPage } from "./overview/OverviewPage";
+export { VendorsPage } from "./vendors/VendorsPage";

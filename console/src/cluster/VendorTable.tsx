@@ -1,0 +1,76 @@
+// Vendors as rows, and the cells that other pages show too.
+
+import { href } from "../router";
+import { Badge, type Column, Empty, Name, Table, visibleName } from "../ui";
+import { RoomBar } from "./Room";
+import type { Vendor } from "./types";
+import { conditionOf, formatMicroseconds, formatUse } from "./vendor";
+
+const COLUMNS: Column<Vendor>[] = [
+  { title: "Vendor", cell: (vendor) => <VendorLink vendor={vendor} /> },
+  {
+    title: "State",
+    cell: (vendor) => (
+      <>
+        <ConditionBadge vendor={vendor} />
+        {vendor.state !== "revoked" && vendor.upkeep?.note && (
+          <p class="hint">{visibleName(vendor.upkeep.note)}</p>
+        )}
+      </>
+    ),
+  },
+  { title: "Region / zone", cell: (vendor) => <Place vendor={vendor} /> },
+  {
+    title: "Room used",
+    cell: ({ room }) => (
+      <>
+        <span class="small nowrap">{formatUse(room)}</span>
+        <RoomBar room={room} />
+      </>
+    ),
+  },
+  {
+    title: "Round trip",
+    kind: "number",
+    cell: ({ state, path }) => formatMicroseconds(state === "alive" ? path?.rtt_us : null),
+  },
+];
+
+export function VendorTable(props: { vendors: Vendor[]; more?: Column<Vendor>[]; pageSize?: number }) {
+  return (
+    <Table
+      label="Vendors"
+      columns={[...COLUMNS, ...(props.more ?? [])]}
+      rows={props.vendors}
+      rowKey={(it) => it.vendor}
+      pageSize={props.pageSize}
+      empty={<NoVendors />}
+    />
+  );
+}
+
+export function NoVendors() {
+  return <Empty icon="server" title="No vendors to show" />;
+}
+
+export function VendorLink({ vendor }: { vendor: Pick<Vendor, "vendor" | "name"> }) {
+  return (
+    <a class="vendor-link" href={href(["vendors", vendor.vendor])}>
+      <Name value={vendor.name} />
+    </a>
+  );
+}
+
+export function ConditionBadge({ vendor }: { vendor: Vendor }) {
+  const { label, tone } = conditionOf(vendor);
+  return <Badge tone={tone}>{label}</Badge>;
+}
+
+export function Place({ vendor: { region, zone } }: { vendor: Vendor }) {
+  if (!region && !zone) return <span class="muted">Not set</span>;
+  return (
+    <>
+      <Name value={region || "–"} /> / <Name value={zone || "–"} />
+    </>
+  );
+}

@@ -1,0 +1,86 @@
+// The map itself: vendors within zones within regions.
+
+import { formatBytes, plural } from "../../format";
+import { Name } from "../../ui";
+import { sum } from "../progress";
+import type { Vendor } from "../types";
+import { NoVendors } from "../VendorTable";
+import { groupedBy } from "../vendor";
+import { Arrows } from "./Arrows";
+import type { Arrow } from "./history";
+import { type Overlay, Tile } from "./Tile";
+
+/** About a screen of tiles with text. Of more vendors only the casks are drawn. */
+const LABELLED_MAX = 30;
+/** The width that a zone asks for, gap included. */
+const ZONE_PX = 232;
+
+interface Props {
+  vendors: Vendor[];
+  overlay: Overlay;
+  arrows: Arrow[];
+  selected?: Vendor;
+  onSelect: (vendor?: Vendor) => void;
+}
+
+export function Regions({ vendors, overlay, arrows, selected, onSelect }: Props) {
+  if (!vendors.length) return <NoVendors />;
+  const isCompact = vendors.length > LABELLED_MAX;
+  const zone = ([name, members]: [string, Vendor[]]) => (
+    <section key={name} class="map-zone">
+      <h3>
+        {name ? (
+          <>
+            Zone <Name value={name} />
+          </>
+        ) : (
+          "No zone"
+        )}
+      </h3>
+      <div class="map-tiles">
+        {members.map((vendor, index) => (
+          <Tile
+            key={vendor.vendor}
+            vendor={vendor}
+            overlay={overlay}
+            isCompact={isCompact}
+            isSelected={vendor === selected}
+            isTabStop={!isCompact || index === 0}
+            onClick={() => onSelect(vendor === selected ? undefined : vendor)}
+          />
+        ))}
+      </div>
+    </section>
+  );
+  return (
+    <>
+      {isCompact && (
+        <p class="hint">
+          Each cask is a vendor; arrow keys go from one to the next. Filter down to {LABELLED_MAX} to see
+          their names.
+        </p>
+      )}
+      <div class={isCompact ? "map compact" : "map"}>
+        {groupedBy("region", vendors).map(([name, members]) => {
+          const zones = groupedBy("zone", members);
+          return (
+            <section
+              key={name}
+              class="map-region"
+              style={{ flex: `${zones.length} 1 ${zones.length * ZONE_PX}px` }}
+            >
+              <div class="row spread">
+                <h2>{name ? <Name value={name} /> : "No region"}</h2>
+                <span class="hint">
+                  {plural(members.length, "vendor")}, {formatBytes(sum(members, (it) => it.room.free))} free
+                </span>
+              </div>
+              <div class="map-zones">{zones.map(zone)}</div>
+            </section>
+          );
+        })}
+        <Arrows arrows={arrows} />
+      </div>
+    </>
+  );
+}
