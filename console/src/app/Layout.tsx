@@ -6,13 +6,13 @@ import { UploadTray } from "../buckets";
 import { href, useRoute } from "../router";
 import { Button, Card, Empty, ErrorNotice, Icon, Name, PageHeader, toastError } from "../ui";
 import { Toasts } from "../ui/Toasts";
-import { SECTIONS, type Section } from "./sections";
+import { SECTIONS, type Section, useListedSections } from "./sections";
 import { ThemeSwitch } from "./ThemeSwitch";
 
 export function Layout() {
   const { root } = useSession();
   const { path } = useRoute();
-  const listed = SECTIONS.filter((section) => root || !section.others);
+  const listed = useListedSections();
   const current = path.length ? SECTIONS.find((section) => section.path === path[0]) : listed[0];
   const main = useRef<HTMLElement>(null);
   useLayoutEffect(() => {

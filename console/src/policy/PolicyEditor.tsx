@@ -49,13 +49,19 @@ export function PolicyEditor({ value, onChange, bucket, s3Only }: Props) {
   );
 }
 
-/** A policy with a field on each line; text that is not JSON stays as it is. */
+/** A policy with a field on each line. Text stays as it is if it is not JSON, or would lose a repeated field or digits. */
 export function indentPolicy(text: string): string {
   try {
-    return JSON.stringify(JSON.parse(text.trim()), null, 2);
+    const indented = JSON.stringify(JSON.parse(text.trim()), null, 2);
+    return skeleton(indented) === skeleton(text) ? indented : text;
   } catch {
     return text;
   }
+}
+
+/** JSON without its strings and white space. */
+function skeleton(json: string): string {
+  return json.replace(/"(?:[^"\\]|\\.)*"|\s/g, "");
 }
 
 function Findings({ text, bucket }: { text: string; bucket?: string }) {

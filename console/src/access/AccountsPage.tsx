@@ -1,0 +1,130 @@
+// Accounts, for the store's root.
+
+import { useState } from "preact/hooks";
+import { admin } from "../api/client";
+import { useLoad } from "../hooks";
+import { Badge, Button, type Column, Confirm, FormDialog, Name, TextField } from "../ui";
+import { drawKeys, type KeyPair } from "./admin";
+import { ListPage } from "./ListPage";
+import { SecretDialog } from "./SecretDialog";
+
+interface Account {
+  /** Its 12 digits. */
+  account: string;
+  name: string;
+  email: string | null;
+}
+
+const FIRST_ACCOUNT = "000000000000";
+const COLUMNS: Column<Account>[] = [
+  {
+    title: "Name",
+    cell: ({ name, account }) => (
+      <>
+        <strong>
+          <Name value={name} />
+        </strong>{" "}
+        {account === FIRST_ACCOUNT && <Badge tone="info">Yours</Badge>}
+      </>
+    ),
+  },
+  { title: "Number", cell: ({ account }) => <code class="nowrap">{account}</code> },
+  { title: "Email", cell: ({ email }) => <Name value={email ?? "–"} /> },
+];
+
+export function AccountsPage() {
+  const accounts = useLoad(() => admin<Account[]>("GET", "accounts"), []);
+  const [open, setOpen] = useState<{ dialog: "create" } | ({ dialog: "key" | "delete" } & Account)>();
+  const [keys, setKeys] = useState<KeyPair>();
+  const close = () => setOpen(undefined);
+  const sendWithKeys = async (method: "POST" | "PUT", path: string, fields: object) => {
+    const drawn = drawKeys();
+    await admin(method, path, { body: { ...fields, ...drawn } }).finally(accounts.reload);
+    setKeys(drawn);
+  };
+  const actions = (row: Account) =>
+    row.account !== FIRST_ACCOUNT && (
+      <>
+        <Button small onClick={() => setOpen({ dialog: "key", ...row })}>
+          Replace key
+        </Button>
+        <Button small onClick={() => setOpen({ dialog: "delete", ...row })}>
+          Delete
+        </Button>
+      </>
+    );
+  return (
+    <>
+      <ListPage
+        list="accounts"
+        resource={accounts}
+        columns={[...COLUMNS, { title: "Actions", kind: "actions", cell: actions }]}
+        words={({ account, name, email }) => [account, name, email].join(" ")}
+        onCreate={() => setOpen({ dialog: "create" })}
+      />
+      {open?.dialog === "create" && (
+        <CreateAccount onCreate={(fields) => sendWithKeys("POST", "accounts", fields)} onClose={close} />
+      )}
+      {open?.dialog === "key" && (
+        <Confirm
+          title={
+            <>
+              Replace the root key of <Name value={open.name} />?
+            </>
+          }
+          action="Replace"
+          onSubmit={() => sendWithKeys("PUT", "accounts/key", { account: open.account })}
+          onClose={close}
+        >
+          <p>All keys of the account's root stop working. Its users keep theirs.</p>
+        </Confirm>
+      )}
+      {open?.dialog === "delete" && (
+        <Confirm
+          title={
+            <>
+              Delete <Name value={open.name} />?
+            </>
+          }
+          action="Delete"
+          typed="delete"
+          onClose={close}
+          onSubmit={() =>
+            admin("DELETE", "accounts", { query: { account: open.account } }).finally(accounts.reload)
+          }
+        >
+          <p>Its users, groups, roles and policies are deleted with it. It must have no buckets.</p>
+        </Confirm>
+      )}
+      {keys && !open && <SecretDialog keys={keys} onClose={() => setKeys(undefined)} />}
+    </>
+  );
+}
+
+function CreateAccount({
+  onCreate,
+  onClose,
+}: {
+  onCreate: (fields: object) => Promise<void>;
+  onClose: () => void;
+}) {
+  const [name, setName] = useState("");
+  const [email, setEmail] = useState("");
+  return (
+    <FormDialog
+      title="Create account"
+      action="Create"
+      onSubmit={() => onCreate({ name: name.trim(), email: email.trim() || null })}
+      onClose={onClose}
+    >
+      <TextField label="Name" required value={name} onChange={setName} />
+      <TextField
+        label="Email"
+        hint="Optional. Access control lists can name the account by it."
+        inputMode="email"
+        value={email}
+        onChange={setEmail}
+      />
+    </FormDialog>
+  );
+}

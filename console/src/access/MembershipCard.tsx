@@ -1,0 +1,77 @@
+// A user's groups, or a group's members.
+
+import { useState } from "preact/hooks";
+import { iam } from "../api/client";
+import { useLoad } from "../hooks";
+import { Button, Card, Confirm, Loaded, Name, Table, visibleName } from "../ui";
+import { ChooseDialog } from "./ChooseDialog";
+import { listGroups, listUsers, named } from "./iam";
+import { HolderLink } from "./links";
+
+const SIDES = {
+  User: { title: "Groups", other: "Group", list: listGroups, add: "Add to group", none: "In no group." },
+  Group: { title: "Members", other: "User", list: listUsers, add: "Add member", none: "No members." },
+} as const;
+
+export function MembershipCard(holder: { kind: "User" | "Group"; name: string }) {
+  const { title, other, list, add, none } = SIDES[holder.kind];
+  const names = useLoad(() => list(holder.name), [holder.name]);
+  const [adding, setAdding] = useState(false);
+  const [removing, setRemoving] = useState<string>();
+  const change = (action: string, name: string) =>
+    iam(action, { ...named(holder), ...named({ kind: other, name }) }).finally(names.reload);
+  return (
+    <Card title={title} actions={names.data && <Button onClick={() => setAdding(true)}>{add}</Button>}>
+      <Loaded resource={names}>
+        {(rows) => (
+          <Table
+            label={title}
+            rows={rows}
+            rowKey={(name) => name}
+            empty={<p class="muted">{none}</p>}
+            columns={[
+              { title: "Name", cell: (name) => <HolderLink kind={other} name={name} /> },
+              {
+                title: "Actions",
+                kind: "actions",
+                cell: (name) => (
+                  <Button small label={`Remove ${visibleName(name)}`} onClick={() => setRemoving(name)}>
+                    Remove
+                  </Button>
+                ),
+              },
+            ]}
+          />
+        )}
+      </Loaded>
+      {adding && (
+        <ChooseDialog
+          title={add}
+          label={other}
+          action="Add"
+          onChoose={(name) => change("AddUserToGroup", name)}
+          onClose={() => setAdding(false)}
+          load={async () =>
+            (await list())
+              .filter((name) => !names.data?.includes(name))
+              .map((name) => [name, visibleName(name)])
+          }
+        />
+      )}
+      {removing && (
+        <Confirm
+          title={
+            <>
+              Remove <Name value={removing} />?
+            </>
+          }
+          action="Remove"
+          onSubmit={() => change("RemoveUserFromGroup", removing)}
+          onClose={() => setRemoving(undefined)}
+        >
+          <p>The user leaves the group, and the group's policies no longer apply to it.</p>
+        </Confirm>
+      )}
+    </Card>
+  );
+}

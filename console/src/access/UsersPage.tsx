@@ -1,0 +1,70 @@
+// The list of users: of the whole store for its root, of their own account for others.
+
+import { useState } from "preact/hooks";
+import { useSession } from "../api/session";
+import { useLoad } from "../hooks";
+import { type Column, FormDialog, TextField } from "../ui";
+import {
+  BASE_ACCESS,
+  type BaseAccess,
+  createStoreUser,
+  isAccountRoot,
+  type KeyPair,
+  listStoreUsers,
+  type StoreUser,
+} from "./admin";
+import { BaseAccessFields } from "./BaseAccess";
+import { HoldersPage } from "./HoldersPage";
+import { ListPage } from "./ListPage";
+import { HolderLink } from "./links";
+import { SecretDialog } from "./SecretDialog";
+
+const COLUMNS: Column<StoreUser>[] = [
+  { title: "Name", cell: ({ name }) => <HolderLink kind="User" name={name} /> },
+  {
+    title: "Base access",
+    cell: ({ name, policy }) => (isAccountRoot(name) ? "Everything in its account" : BASE_ACCESS[policy]),
+  },
+  { title: "Access keys", cell: ({ keys }) => (keys.length ? <code>{keys.join(", ")}</code> : "None") },
+];
+
+export function UsersPage() {
+  return useSession().root ? <StoreUsersPage /> : <HoldersPage kind="User" />;
+}
+
+function StoreUsersPage() {
+  const users = useLoad(listStoreUsers, []);
+  const [draft, setDraft] = useState<{ name: string; access: BaseAccess }>();
+  const [keys, setKeys] = useState<KeyPair>();
+  return (
+    <>
+      <ListPage
+        list="users"
+        resource={users}
+        columns={COLUMNS}
+        words={(user) => [user.name, ...user.keys].join("\n")}
+        onCreate={() => setDraft({ name: "", access: { kind: "readonly", document: "" } })}
+      />
+      {draft && (
+        <FormDialog
+          title="Create user"
+          action="Create"
+          wide={draft.access.kind === "document"}
+          onClose={() => setDraft(undefined)}
+          onSubmit={() =>
+            createStoreUser(draft.name.trim(), draft.access).then(setKeys).finally(users.reload)
+          }
+        >
+          <TextField
+            label="Name"
+            required
+            value={draft.name}
+            onChange={(name) => setDraft({ ...draft, name })}
+          />
+          <BaseAccessFields value={draft.access} onChange={(access) => setDraft({ ...draft, access })} />
+        </FormDialog>
+      )}
+      {keys && !draft && <SecretDialog keys={keys} onClose={() => setKeys(undefined)} />}
+    </>
+  );
+}

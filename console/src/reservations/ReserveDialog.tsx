@@ -1,0 +1,62 @@
+// Making a reservation.
+
+import { useState } from "preact/hooks";
+import { admin } from "../api/client";
+import { useSession } from "../api/session";
+import { PRICE_HINT } from "../classes/rule";
+import { parseBytes } from "../format";
+import { useLoad } from "../hooks";
+import { ErrorNotice, FormDialog, SelectField, TextField, toast, visibleName } from "../ui";
+import { reserve } from "./api";
+
+export const LIFE_HINT = "Like 12h or 7d; at most 366d.";
+
+export function ReserveDialog({ onMade, onClose }: { onMade: () => void; onClose: () => void }) {
+  const { root } = useSession();
+  const [draft, setDraft] = useState({ size: "", life: "7d", class: "STANDARD", price: "", user: "" });
+  const field = (name: keyof typeof draft) => ({
+    value: draft[name],
+    onChange: (value: string) => setDraft({ ...draft, [name]: value }),
+  });
+  // Only the root may list classes and users.
+  const choices = useLoad(async () => (root ? Promise.all([names("classes"), names("users")]) : []), []);
+  const [classes = [], users = []] = choices.data ?? [];
+  const submit = async () => {
+    await reserve({
+      bytes: parseBytes(draft.size),
+      life: draft.life.trim(),
+      class: draft.class.trim(),
+      max_price: draft.price ? Number(draft.price) : undefined,
+      user: draft.user,
+    });
+    toast("Room reserved.");
+    onMade();
+  };
+  return (
+    <FormDialog title="Reserve room" action="Reserve" onSubmit={submit} onClose={onClose}>
+      <div class="grid">
+        <TextField label="Size" hint="Like 200 GiB; copies come on top." required {...field("size")} />
+        <TextField label="Duration" hint={LIFE_HINT} required {...field("life")} />
+        {root ? (
+          <SelectField label="Class" options={classes} {...field("class")} />
+        ) : (
+          <TextField label="Class" required {...field("class")} />
+        )}
+        <TextField
+          label="Highest price"
+          hint={PRICE_HINT}
+          type="number"
+          min={0}
+          placeholder="Any"
+          {...field("price")}
+        />
+      </div>
+      {root && <SelectField label="Owner" options={[["", "root"], ...users]} {...field("user")} />}
+      <ErrorNotice error={choices.error} retry={choices.reload} />
+    </FormDialog>
+  );
+}
+
+async function names(list: "classes" | "users"): Promise<[string, string][]> {
+  return (await admin<{ name: string }[]>("GET", list)).map(({ name }) => [name, visibleName(name)]);
+}
