@@ -1,0 +1,98 @@
+// What the store knows of an object.
+
+import { s3Xml } from "../../api/client";
+import { useSession } from "../../api/session";
+import { children, text } from "../../api/xml";
+import { formatBytes, formatDate, messageOf, plural } from "../../format";
+import { useLoad } from "../../hooks";
+import { href } from "../../router";
+import { Card, CopyButton, Facts, Icon, Name } from "../../ui";
+import { KeyPart } from "../Navigation";
+import type { ObjectName } from "../s3/objects";
+
+export function Details({ object, headers }: { object: ObjectName; headers: Headers }) {
+  const { root } = useSession();
+  const { bucket, key, versionId } = object;
+  const shown = (name: string) => (headers.has(name) ? <Name value={headers.get(name) ?? ""} /> : undefined);
+  const below = (prefix: string) =>
+    [...headers].flatMap(([name, value]): Pair[] =>
+      name.startsWith(prefix) ? [[name.slice(prefix.length), decodeWords(value)]] : [],
+    );
+  const bytes = Number(headers.get("content-length"));
+  const checksum = below("x-amz-checksum-").find(([name]) => name !== "type");
+  const metadata = below("x-amz-meta-");
+  const lockedUntil = headers.get("x-amz-object-lock-retain-until-date");
+  const expires = /expiry-date="([^"]+)"/.exec(headers.get("x-amz-expiration") ?? "")?.[1];
+  const facts = {
+    Key: (
+      <>
+        <KeyPart value={key} /> <CopyButton text={key} label="Copy key" />
+      </>
+    ),
+    Size: (
+      <>
+        {formatBytes(bytes)} {bytes >= 1024 && <span class="muted">({plural(bytes, "byte")})</span>}
+      </>
+    ),
+    Modified: formatDate(headers.get("last-modified") ?? ""),
+    Type: shown("content-type"),
+    "Content encoding": shown("content-encoding"),
+    Caching: shown("x-ullage-cache-control"),
+    Class: shown("x-amz-storage-class") ?? "STANDARD",
+    Encryption: shown("x-amz-server-side-encryption-aws-kms-key-id") ?? shown("x-amz-server-side-encryption"),
+    Version: shown("x-amz-version-id"),
+    ETag: <code>{headers.get("etag")?.replaceAll('"', "")}</code>,
+    Checksum: checksum && (
+      <>
+        {checksum[0].toUpperCase()} <code>{checksum[1]}</code>
+      </>
+    ),
+    "Locked until": lockedUntil
+      ? `${formatDate(lockedUntil)} (${headers.get("x-amz-object-lock-mode")?.toLowerCase()})`
+      : undefined,
+    "Legal hold": shown("x-amz-object-lock-legal-hold"),
+    Expires: expires && formatDate(expires),
+    Replication: shown("x-amz-replication-status"),
+    Metadata: metadata.length ? <Pairs pairs={metadata} /> : undefined,
+    Tags: Number(headers.get("x-amz-tagging-count")) ? <Tags object={object} /> : undefined,
+  };
+  const map = (
+    <a class="button small" href={href(["map"], { bucket, key, version: versionId })}>
+      <Icon name="map" />
+      Show on the map
+    </a>
+  );
+  return (
+    <Card title="Details" actions={root && map}>
+      <Facts facts={facts} />
+    </Card>
+  );
+}
+
+type Pair = [name: string, value: string];
+
+function Pairs({ pairs }: { pairs: Pair[] }) {
+  return (
+    <>
+      {pairs.map(([name, value]) => (
+        <p key={name}>
+          <Name value={name} />: <Name value={value} />
+        </p>
+      ))}
+    </>
+  );
+}
+
+function Tags({ object }: { object: ObjectName }) {
+  const { data, error } = useLoad((signal) => s3Xml("GET", { ...object, tagging: "" }, { signal }), [object]);
+  if (error) return <span class="muted">{messageOf(error)}</span>;
+  return <Pairs pairs={children(data, "TagSet/Tag").map((tag) => [text(tag, "Key"), text(tag, "Value")])} />;
+}
+
+/** Metadata that is not ASCII comes as encoded words of RFC 2047. */
+function decodeWords(value: string): string {
+  return value.replace(
+    /=\?UTF-8\?B\?((?:[a-z\d+/]{4})*(?:[a-z\d+/]{2}==|[a-z\d+/]{3}=)?)\?=(?: (?==\?))?/gi,
+    (_, base64) => new TextDecoder().decode(Uint8Array.from(atob(base64), (byte) => byte.charCodeAt(0))),
+  );
+}

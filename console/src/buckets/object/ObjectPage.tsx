@@ -1,0 +1,97 @@
+// One object, or one version of it.
+
+import { useLayoutEffect, useState } from "preact/hooks";
+import { s3 } from "../../api/client";
+import { useLoad } from "../../hooks";
+import { navigate } from "../../router";
+import { Button, Card, Empty, Icon, Loaded, Notice, PageHeader } from "../../ui";
+import { DeleteDialog } from "../DeleteDialog";
+import { Breadcrumbs } from "../Navigation";
+import { folderHref, folderOf, nameOf, objectHref } from "../paths";
+import type { Target } from "../s3/deletion";
+import { hasStatus, unless } from "../s3/errors";
+import { downloadUrl, headObject, type ObjectName } from "../s3/objects";
+import { storedAt } from "../upload/queue";
+import { Details } from "./Details";
+import { Preview } from "./Preview";
+import { ShareDialog } from "./ShareDialog";
+import { Versions } from "./Versions";
+
+export function ObjectPage({ object }: { object: ObjectName }) {
+  const { bucket, key, versionId } = object;
+  const [changes, setChanges] = useState(0);
+  const head = useLoad((signal) => describe(object, signal), [changes]);
+  useLayoutEffect(() => storedAt.subscribe(head.reload), [head.reload]);
+  const [sharing, setSharing] = useState(false);
+  const [deleting, setDeleting] = useState<Target>();
+  const showCurrent = () => (versionId ? navigate(objectHref(bucket, key)) : setChanges(changes + 1));
+  const deleted = (complete: boolean) => {
+    if (!complete) setChanges(changes + 1);
+    else if (deleting?.versionId) showCurrent();
+    else navigate(folderHref(bucket, folderOf(key)));
+  };
+  const bytes = Number(head.data?.get("content-length"));
+  return (
+    <>
+      <Breadcrumbs bucket={bucket} folder={folderOf(key)} />
+      <PageHeader title={nameOf(key)}>
+        {head.data && (
+          <>
+            <Button icon="trash" onClick={() => setDeleting({ kind: "object", key, versionId, bytes })}>
+              Delete
+            </Button>
+            <Button icon="link" onClick={() => setSharing(true)}>
+              Share
+            </Button>
+            <a class="button primary" download href={downloadUrl(object)}>
+              <Icon name="download" />
+              Download
+            </a>
+          </>
+        )}
+      </PageHeader>
+      {versionId && (
+        <Notice>
+          This is version <code>{versionId}</code>. <a href={objectHref(bucket, key)}>Show the current one</a>
+        </Notice>
+      )}
+      <Loaded resource={head}>
+        {(headers) =>
+          headers ? (
+            <div class="object-columns">
+              <Preview key={headers.get("etag")} object={object} headers={headers} />
+              <Details object={object} headers={headers} />
+            </div>
+          ) : (
+            <Card>
+              <Empty icon="search" title={`There is no such ${versionId ? "version" : "object"}`}>
+                It was deleted, or never stored. Versions that can be restored are listed below.
+              </Empty>
+            </Card>
+          )
+        }
+      </Loaded>
+      <Versions key={changes} object={object} onDelete={setDeleting} onRestored={showCurrent} />
+      {sharing && <ShareDialog object={object} onClose={() => setSharing(false)} />}
+      {deleting && (
+        <DeleteDialog
+          bucket={bucket}
+          targets={[deleting]}
+          onChanged={deleted}
+          onClose={() => setDeleting(undefined)}
+        />
+      )}
+    </>
+  );
+}
+
+/** Null if it is not there, or a delete marker. */
+async function describe(object: ObjectName, signal: AbortSignal): Promise<Headers | null> {
+  try {
+    return (await unless([404, 405], headObject(object, signal))) ?? null;
+  } catch (error) {
+    // The refusal of a HEAD has no body; that of a GET says why.
+    if (hasStatus(error, 400, 403)) await s3("GET", object, { headers: { range: "bytes=0-0" }, signal });
+    throw error;
+  }
+}

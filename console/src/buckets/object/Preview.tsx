@@ -1,0 +1,133 @@
+// A look into an object. Nothing of it runs: HTML is shown as its source, and SVG in an <img>, where scripts are off.
+
+import { useMemo, useState } from "preact/hooks";
+import { s3, s3Url } from "../../api/client";
+import { formatBytes } from "../../format";
+import { useLoad } from "../../hooks";
+import { Button, Card, Empty, Loaded, SelectField, visibleName } from "../../ui";
+import { nameOf } from "../paths";
+import type { ObjectName } from "../s3/objects";
+import { decode, ENCODINGS, type Excerpt, guessEncoding } from "./encoding";
+
+const TEXT_BYTES_MAX = 128 * 1024;
+/** A larger image is loaded only when the user asks. */
+const IMAGE_BYTES_MAX = 32 * 1024 * 1024;
+
+/** For objects that were stored without a telling type, as most SDKs do. */
+const MEDIA_TYPES: [RegExp, string][] = [
+  [/\.a?png$/i, "image/png"],
+  [/\.jpe?g$/i, "image/jpeg"],
+  [/\.gif$/i, "image/gif"],
+  [/\.webp$/i, "image/webp"],
+  [/\.avif$/i, "image/avif"],
+  [/\.bmp$/i, "image/bmp"],
+  [/\.ico$/i, "image/x-icon"],
+  [/\.svg$/i, "image/svg+xml"],
+  [/\.mp3$/i, "audio/mpeg"],
+  [/\.m4a$/i, "audio/mp4"],
+  [/\.wav$/i, "audio/wav"],
+  [/\.flac$/i, "audio/flac"],
+  [/\.(og[ga]|opus)$/i, "audio/ogg"],
+  [/\.(mp4|m4v|mov)$/i, "video/mp4"],
+  [/\.(webm|mkv)$/i, "video/webm"],
+];
+
+interface Props {
+  object: ObjectName;
+  headers: Headers;
+}
+
+export function Preview(props: Props) {
+  const { object, headers } = props;
+  const bytes = Number(headers.get("content-length"));
+  const [wanted, setWanted] = useState(bytes <= IMAGE_BYTES_MAX);
+  // What does not play may be text: browsers call TypeScript files video/mp2t.
+  const [failed, setFailed] = useState(false);
+  const type =
+    /^(image|audio|video)\/[\w.+-]+/.exec(headers.get("content-type")?.toLowerCase() ?? "")?.[0] ??
+    MEDIA_TYPES.find(([name]) => name.test(object.key))?.[1];
+  const content = () => {
+    if (bytes === 0) return <Empty icon="file" title="This object is empty" />;
+    if (!type || failed) return <TextPreview {...props} />;
+    // S3 ignores `etag`. It keeps the browser from showing the image that this key had before.
+    const src = s3Url({ ...object, "response-content-type": type, etag: headers.get("etag") ?? "" });
+    const media = { class: "object-media", src, onError: () => setFailed(true) };
+    const name = visibleName(nameOf(object.key));
+    if (type.startsWith("audio/")) return <audio {...media} controls preload="metadata" aria-label={name} />;
+    if (type.startsWith("video/")) return <video {...media} controls preload="metadata" aria-label={name} />;
+    if (wanted) return <img {...media} alt={name} />;
+    return (
+      <Empty
+        title={`An image of ${formatBytes(bytes)}`}
+        action={<Button onClick={() => setWanted(true)}>Show it</Button>}
+      />
+    );
+  };
+  return <Card title="Preview">{content()}</Card>;
+}
+
+function TextPreview(props: Props) {
+  const excerpt = useLoad((signal) => readExcerpt(props, signal), []);
+  return (
+    <Loaded resource={excerpt}>
+      {(data) => <Text excerpt={data} type={props.headers.get("content-type") ?? ""} />}
+    </Loaded>
+  );
+}
+
+function Text({ excerpt, type }: { excerpt: Excerpt; type: string }) {
+  // A PDF may begin like text, but nobody reads it that way.
+  const guess = useMemo(
+    () => (type === "application/pdf" ? undefined : guessEncoding(excerpt, type)),
+    [excerpt, type],
+  );
+  const [encoding, setEncoding] = useState(guess);
+  if (!encoding) {
+    return (
+      <Empty
+        icon="file"
+        title="No preview"
+        action={
+          <Button small onClick={() => setEncoding("utf-8")}>
+            Show as text
+          </Button>
+        }
+      >
+        Download the object to open it.
+      </Empty>
+    );
+  }
+  const options = Object.entries(guess && !ENCODINGS[guess] ? { ...ENCODINGS, [guess]: guess } : ENCODINGS);
+  return (
+    <>
+      <textarea
+        class="object-text"
+        aria-label="Content"
+        dir="auto"
+        readOnly
+        rows={16}
+        value={decode(excerpt, encoding)}
+      />
+      <div class="row spread">
+        <SelectField label="Encoding" options={options} value={encoding} onChange={setEncoding} />
+        {excerpt.cut && <p class="hint">Only the first {formatBytes(TEXT_BYTES_MAX)} are shown.</p>}
+      </div>
+    </>
+  );
+}
+
+async function readExcerpt({ object, headers }: Props, signal: AbortSignal): Promise<Excerpt> {
+  // The browser unpacks a compressed object, but not a range of one; and what it unpacks may be of any size.
+  const range = headers.has("content-encoding") ? undefined : { range: `bytes=0-${TEXT_BYTES_MAX}` };
+  const reader = (await s3("GET", object, { headers: range, signal })).body?.getReader();
+  const bytes = new Uint8Array(TEXT_BYTES_MAX);
+  let length = 0;
+  while (reader && length <= TEXT_BYTES_MAX) {
+    const { value } = await reader.read();
+    if (!value) break;
+    bytes.set(value.subarray(0, TEXT_BYTES_MAX - length), length);
+    length += value.length;
+  }
+  await reader?.cancel();
+  return { bytes: bytes.subarray(0, length), cut: length > TEXT_BYTES_MAX };
+}

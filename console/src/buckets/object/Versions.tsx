@@ -1,0 +1,149 @@
+// The versions of a key, newest first, and restoring one.
+
+import { useLayoutEffect, useState } from "preact/hooks";
+import { formatBytes, formatDate } from "../../format";
+import { useLoad } from "../../hooks";
+import { Badge, Button, Card, type Column, FormDialog, Icon, Loaded, Notice, Table, toast } from "../../ui";
+import { Pager, usePaging } from "../Navigation";
+import { objectHref } from "../paths";
+import { getVersioning } from "../s3/buckets";
+import { unless } from "../s3/errors";
+import { type Entry, listVersionsOfKey } from "../s3/listing";
+import { downloadUrl, type ObjectName, restoreVersion } from "../s3/objects";
+import { storedAt } from "../upload/queue";
+
+const PAGE_VERSIONS = 50;
+
+interface Props {
+  object: ObjectName;
+  onDelete: (version: Entry) => void;
+  onRestored: () => void;
+}
+
+export function Versions({ object: { bucket, key }, onDelete, onRestored }: Props) {
+  const paging = usePaging();
+  const scope = { bucket, prefix: key, limit: PAGE_VERSIONS, from: paging.from };
+  const page = useLoad((signal) => listVersionsOfKey(scope, signal), [scope]);
+  useLayoutEffect(() => storedAt.subscribe(page.reload), [page.reload]);
+  const [restoring, setRestoring] = useState<Entry>();
+  const columns: Column<Entry>[] = [
+    {
+      title: "Stored",
+      cell: ({ kind, modified, versionId, latest }) => (
+        <div class="row">
+          {kind === "marker" ? (
+            formatDate(modified)
+          ) : (
+            <a href={objectHref(bucket, key, versionId)}>{formatDate(modified)}</a>
+          )}
+          {kind === "marker" ? (
+            <Badge tone="warn">Delete marker</Badge>
+          ) : (
+            latest && <Badge tone="good">Current</Badge>
+          )}
+        </div>
+      ),
+    },
+    { title: "Version", cell: (it) => <code>{it.versionId}</code> },
+    { title: "Size", kind: "number", cell: (it) => (it.kind === "marker" ? "–" : formatBytes(it.bytes)) },
+    {
+      title: "Actions",
+      kind: "actions",
+      cell: (it) => (
+        <>
+          {it.kind === "object" && !it.latest && (
+            <Button small onClick={() => setRestoring(it)}>
+              Restore
+            </Button>
+          )}
+          {it.kind === "object" && (
+            <a
+              class="button quiet small icon-only"
+              download
+              href={downloadUrl({ bucket, key, versionId: it.versionId })}
+              title="Download"
+              aria-label="Download this version"
+            >
+              <Icon name="download" />
+            </a>
+          )}
+          <Button kind="quiet" small icon="trash" label="Delete this version" onClick={() => onDelete(it)} />
+        </>
+      ),
+    },
+  ];
+  return (
+    <Card title="Versions" actions={<Pager paging={paging} page={page.data} />}>
+      <Loaded resource={page}>
+        {({ entries }) =>
+          entries.every((it) => it.latest && it.kind === "object" && it.versionId === "null") ? (
+            <p class="muted">There are no earlier versions.</p>
+          ) : (
+            <Table
+              label="Versions"
+              columns={columns}
+              rows={entries}
+              rowKey={(it) => it.versionId ?? ""}
+              pageSize={PAGE_VERSIONS}
+            />
+          )
+        }
+      </Loaded>
+      {restoring && (
+        <Restore
+          bucket={bucket}
+          version={restoring}
+          onRestored={onRestored}
+          onClose={() => setRestoring(undefined)}
+        />
+      )}
+    </Card>
+  );
+}
+
+function Restore({
+  bucket,
+  version,
+  onRestored,
+  onClose,
+}: {
+  bucket: string;
+  version: Entry;
+  onRestored: () => void;
+  onClose: () => void;
+}) {
+  const keeps = useLoad(
+    async (signal) => (await unless([403], getVersioning(bucket, signal))) === "enabled",
+    [],
+  );
+  const restore = async () => {
+    await restoreVersion({ bucket, key: version.key, versionId: version.versionId });
+    toast("The version was restored.");
+    onRestored();
+  };
+  return (
+    <FormDialog
+      title="Restore this version"
+      action="Restore"
+      disabled={keeps.data === undefined}
+      onSubmit={restore}
+      onClose={onClose}
+    >
+      <p>
+        A copy of the version of {formatDate(version.modified)} ({formatBytes(version.bytes)}) becomes the
+        current one.
+      </p>
+      <Loaded resource={keeps}>
+        {(kept) =>
+          kept ? (
+            <p>All other versions stay.</p>
+          ) : (
+            <Notice tone="warn">
+              While versioning is suspended, the copy replaces the version “null” for good, if there is one.
+            </Notice>
+          )
+        }
+      </Loaded>
+    </FormDialog>
+  );
+}

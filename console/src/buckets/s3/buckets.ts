@@ -1,0 +1,91 @@
+// Buckets: which there are, what they hold, and their versioning.
+
+import { admin, s3, s3Xml } from "../../api/client";
+import { children, text } from "../../api/xml";
+import { Tree, withChecksum } from "./document";
+import { unless } from "./errors";
+
+export type Versioning = "off" | "enabled" | "suspended";
+
+/** A bucket as the admin API shows it to root. Numbers above 2^53 are strings. */
+export interface Usage {
+  name: string;
+  created_ms: number;
+  versioning: Versioning;
+  objects: number;
+  versions: number;
+  bytes: number | string;
+  part_bytes: number | string;
+  quota_bytes: number | string | null;
+  quota_objects: number | string | null;
+}
+
+export interface Bucket {
+  name: string;
+  created: string | number;
+  usage?: Usage;
+}
+
+/** The buckets that S3 lists for the user. */
+export async function listBuckets(signal: AbortSignal): Promise<Bucket[]> {
+  const buckets: Bucket[] = [];
+  let token: string | undefined;
+  do {
+    const page = await s3Xml("GET", { "max-buckets": 1000, "continuation-token": token }, { signal });
+    for (const it of children(page, "Buckets/Bucket"))
+      buckets.push({ name: text(it, "Name"), created: text(it, "CreationDate") });
+    token = text(page, "ContinuationToken");
+  } while (token);
+  return buckets;
+}
+
+/** Every bucket of the store with its usage; for root only. */
+export async function listUsage(signal: AbortSignal): Promise<Bucket[]> {
+  const buckets: Bucket[] = [];
+  let after: string | undefined;
+  do {
+    const page = await admin<{ buckets: Usage[]; next: string | null }>("GET", "buckets", {
+      query: { after },
+      signal,
+    });
+    for (const usage of page.buckets) buckets.push({ name: usage.name, created: usage.created_ms, usage });
+    after = page.next ?? undefined;
+  } while (after);
+  return buckets;
+}
+
+/** What counts towards the quota of bytes. */
+export function usedBytes(usage: Usage): number {
+  return Number(usage.bytes) + Number(usage.part_bytes);
+}
+
+export async function createBucket(
+  bucket: string,
+  { region, lock }: { region: string; lock: boolean },
+): Promise<void> {
+  // In us-east-1, making one's own bucket again succeeds.
+  if (await unless([400, 403, 404], s3("HEAD", { bucket })))
+    throw new Error(`There is a bucket “${bucket}” already.`);
+  const location = Tree.of("CreateBucketConfiguration", { LocationConstraint: region });
+  await s3(
+    "PUT",
+    { bucket },
+    {
+      headers: lock ? { "x-amz-bucket-object-lock-enabled": "true" } : {},
+      body: region === "us-east-1" ? undefined : String(location),
+    },
+  );
+}
+
+export async function getVersioning(bucket: string, signal?: AbortSignal): Promise<Versioning> {
+  const status = text(await s3Xml("GET", { bucket, versioning: "" }, { signal }), "Status");
+  return (status.toLowerCase() || "off") as Versioning;
+}
+
+export async function setVersioning(bucket: string, Status: "Enabled" | "Suspended"): Promise<void> {
+  await s3(
+    "PUT",
+    { bucket, versioning: "" },
+    await withChecksum(Tree.of("VersioningConfiguration", { Status })),
+  );
+}

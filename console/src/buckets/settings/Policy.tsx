@@ -1,0 +1,110 @@
+// The bucket's policy.
+
+import { useState } from "preact/hooks";
+import { s3, s3Xml } from "../../api/client";
+import { text } from "../../api/xml";
+import { useLoad } from "../../hooks";
+import { indentPolicy, PolicyEditor } from "../../policy/PolicyEditor";
+import { Button, Card, Confirm, FormDialog, Loaded, Notice } from "../../ui";
+import { getSetting, withChecksum } from "../s3/document";
+import { unless } from "../s3/errors";
+
+/** S3's bound, which counts white space. */
+const POLICY_BYTES_MAX = 20 * 1024;
+
+export function Policy({ bucket }: { bucket: string }) {
+  const stored = useLoad(async (signal) => {
+    const policy = await read(bucket, signal);
+    const status =
+      policy && (await unless([403, 404], s3Xml("GET", { bucket, policyStatus: "" }, { signal })));
+    return { policy, isPublic: status && text(status, "IsPublic").toLowerCase() === "true" };
+  }, []);
+  const [editing, setEditing] = useState<{ before: string; after: string }>();
+  const [removing, setRemoving] = useState<string>();
+  const before = stored.data?.policy;
+  const actions = before !== undefined && (
+    <>
+      {before && (
+        <Button small label="Remove policy" onClick={() => setRemoving(before)}>
+          Remove
+        </Button>
+      )}
+      <Button
+        small
+        icon={before ? undefined : "plus"}
+        onClick={() => setEditing({ before, after: indentPolicy(before) })}
+      >
+        {before ? "Edit policy" : "Add policy"}
+      </Button>
+    </>
+  );
+  return (
+    <Card
+      title="Policy"
+      description="Who may do what in this bucket, beside what users' own policies say."
+      actions={actions}
+    >
+      <Loaded resource={stored}>
+        {({ policy, isPublic }) => (
+          <>
+            {isPublic && (
+              <Notice tone="warn">This policy is public: it allows requests without a key.</Notice>
+            )}
+            {policy ? (
+              <details>
+                <summary>Document</summary>
+                <pre class="bucket-names">{indentPolicy(policy)}</pre>
+              </details>
+            ) : (
+              <p class="muted">No policy.</p>
+            )}
+          </>
+        )}
+      </Loaded>
+      {editing && (
+        <FormDialog
+          wide
+          title={`Policy of ${bucket}`}
+          action="Save"
+          disabled={!editing.after.trim()}
+          onSubmit={() => change(bucket, editing).finally(stored.reload)}
+          onClose={() => setEditing(undefined)}
+        >
+          <PolicyEditor
+            bucket={bucket}
+            value={editing.after}
+            onChange={(after) => setEditing({ ...editing, after })}
+          />
+        </FormDialog>
+      )}
+      {removing && (
+        <Confirm
+          title="Remove the policy"
+          action="Remove"
+          onSubmit={() => change(bucket, { before: removing }).finally(stored.reload)}
+          onClose={() => setRemoving(undefined)}
+        >
+          <p>What it allows ends, and so does what it denies.</p>
+        </Confirm>
+      )}
+    </Card>
+  );
+}
+
+async function read(bucket: string, signal?: AbortSignal): Promise<string> {
+  return (await getSetting({ bucket, policy: "" }, signal))?.text() ?? "";
+}
+
+async function change(bucket: string, { before, after }: { before: string; after?: string }): Promise<void> {
+  if ((await read(bucket)) !== before)
+    throw new Error("Somebody has changed the policy meanwhile. Cancel, and look at it again.");
+  const query = { bucket, policy: "" };
+  await (after ? s3("PUT", query, await withChecksum(fitted(after.trim()))) : s3("DELETE", query));
+}
+
+/** Without the white space between its strings, if it is too long with it: the editor has indented it. */
+function fitted(policy: string): string {
+  return new Blob([policy]).size <= POLICY_BYTES_MAX
+    ? policy
+    : policy.replace(/("(?:[^"\\]|\\.)*")|\s+/g, "$1");
+}

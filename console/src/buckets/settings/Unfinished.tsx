@@ -1,0 +1,94 @@
+// Uploads in parts that were begun and not completed, as a closed tab leaves them.
+
+import { useState } from "preact/hooks";
+import { s3, s3Xml } from "../../api/client";
+import type { Query } from "../../api/http";
+import { children, text } from "../../api/xml";
+import { formatDate } from "../../format";
+import { useLoad } from "../../hooks";
+import { Button, Card, type Column, Confirm, Loaded, Table } from "../../ui";
+import { KeyPart, Pager, usePaging } from "../Navigation";
+import { keyAt } from "../s3/listing";
+
+const PAGE_UPLOADS = 20;
+
+interface Upload {
+  key: string;
+  uploadId: string;
+  begun: string;
+}
+
+export function Unfinished({ bucket, onFreed }: { bucket: string; onFreed: () => void }) {
+  const paging = usePaging();
+  const page = useLoad((signal) => list({ bucket, ...paging.from }, signal), [paging.from]);
+  const [aborting, setAborting] = useState<Upload>();
+  const abort = async ({ key, uploadId }: Upload) => {
+    await s3("DELETE", { bucket, key, uploadId }).finally(page.reload);
+    onFreed();
+  };
+  const columns: Column<Upload>[] = [
+    { title: "Key", cell: (it) => <KeyPart value={it.key} /> },
+    { title: "Begun", cell: (it) => formatDate(it.begun) },
+    {
+      title: "Actions",
+      kind: "actions",
+      cell: (it) => (
+        <Button small onClick={() => setAborting(it)}>
+          Abort
+        </Button>
+      ),
+    },
+  ];
+  return (
+    <Card
+      title="Unfinished uploads"
+      description="Their parts take room until they are completed or aborted."
+      actions={<Pager paging={paging} page={page.data} />}
+    >
+      <Loaded resource={page}>
+        {({ uploads }) => (
+          <Table
+            label="Unfinished uploads"
+            columns={columns}
+            rows={uploads}
+            rowKey={(it) => it.uploadId}
+            empty={<p class="muted">No unfinished uploads.</p>}
+          />
+        )}
+      </Loaded>
+      {aborting && (
+        <Confirm
+          title="Abort this upload"
+          action="Abort"
+          onSubmit={() => abort(aborting)}
+          onClose={() => setAborting(undefined)}
+        >
+          <p>
+            The parts of <KeyPart value={aborting.key} /> are deleted. If somebody is still sending it, that
+            fails.
+          </p>
+        </Confirm>
+      )}
+    </Card>
+  );
+}
+
+async function list(query: Query, signal: AbortSignal): Promise<{ uploads: Upload[]; next?: Query }> {
+  const xml = await s3Xml(
+    "GET",
+    { ...query, uploads: "", "max-uploads": PAGE_UPLOADS, "encoding-type": "url" },
+    { signal },
+  );
+  const next = {
+    "key-marker": keyAt(xml, "NextKeyMarker"),
+    "upload-id-marker": text(xml, "NextUploadIdMarker"),
+  };
+  return {
+    uploads: children(xml, "Upload").map((it) => ({
+      key: keyAt(it, "Key"),
+      uploadId: text(it, "UploadId"),
+      begun: text(it, "Initiated"),
+    })),
+    next: text(xml, "IsTruncated") === "true" ? next : undefined,
+  };
+}

@@ -1,0 +1,185 @@
+// Buckets and folders: making, browsing and deleting them, with any names.
+
+import assert from "node:assert/strict";
+import { after, test } from "node:test";
+import { visitOverLine } from "./buckets/line";
+import {
+  attempt,
+  choose,
+  download,
+  file,
+  follow,
+  keysOf,
+  lists,
+  MIB,
+  makeBucket,
+  numbered,
+  press,
+  previews,
+  sees,
+  submit,
+} from "./buckets/steps";
+import { admin, checkLooks, createUser, eventually, go, s3, startStore, tryS3, visit } from "./harness";
+
+const store = await startStore();
+after(store.stop);
+
+test("a bucket is created, listed with its usage, emptied and deleted", async () => {
+  await makeBucket(store, "backups");
+  await visit(store, "#/buckets", async (page) => {
+    await press(page, "Create bucket");
+    await attempt(page, "Create", { Name: "My Photos" });
+    await sees(page.getByRole("alert"), "lowercase");
+    await attempt(page, "Create", { Name: "backups" });
+    await sees(page, "There is a bucket “backups” already");
+    await page.getByLabel("Keep versions").check();
+    await submit(page, "Create", { Name: " photos " });
+    await sees(page, "This bucket is empty");
+    await press(page, "New folder");
+    await submit(page, "Create", { Name: "2026" });
+    await sees(page, "This folder is empty");
+
+    await s3(store, "PUT", "/photos/one", { body: Buffer.alloc(2048) });
+    await admin(store, "PUT", "buckets/photos/quota", { bytes: 8192 });
+    await go(page, "#/buckets");
+    assert.match(
+      await page.getByRole("row", { name: "photos" }).innerText(),
+      /photos\s+2\s+2 KiB\s+25% of 8 KiB\s+Enabled/,
+    );
+    await checkLooks(page, "buckets");
+
+    await follow(page, "photos");
+    await follow(page, "Settings");
+    await press(page, "Delete bucket");
+    await attempt(page, "Delete", { "to confirm": "photos" });
+    await sees(page, "Empty it first");
+    await submit(page, "Cancel");
+    await press(page, "Empty bucket");
+    await page.getByLabel("Delete all versions too").check();
+    await submit(page, "Delete for good", { "to confirm": "delete" });
+    await press(page, "Delete bucket");
+    await submit(page, "Delete", { "to confirm": "photos" });
+    assert.equal((await tryS3(store, "HEAD", "/photos")).status, 404);
+  });
+});
+
+test("a user who may see one folder opens it by name, and is told what is not allowed", async () => {
+  await makeBucket(store, "homes", ["ann/letter", "bob/secret"]);
+  const Statement = [
+    {
+      Effect: "Allow",
+      Action: "s3:ListBucket",
+      Resource: "arn:aws:s3:::homes",
+      Condition: { StringLike: { "s3:prefix": "ann/*" } },
+    },
+  ];
+  await visit(
+    await createUser(store, "ann", { Version: "2012-10-17", Statement }),
+    "#/buckets",
+    async (page) => {
+      await press(page, "Open by name");
+      await submit(page, "Open", { "Bucket or folder": " s3://homes/ann" });
+      await page.getByLabel("Select letter").check();
+      await press(page, "Delete");
+      await attempt(page, "Delete for good");
+      await sees(page, "0 objects deleted, 1 refused");
+      await submit(page, "Done");
+      await follow(page, "homes");
+      await sees(page, "Not allowed");
+    },
+  );
+});
+
+test("a folder is paged and searched, and its deletion can be stopped and finished", async () => {
+  await makeBucket(store, "logs", [...numbered("app/", 310), "app.txt", "apple/kept"]);
+  await visitOverLine(store, "#/buckets/logs", async (page, line) => {
+    await follow(page, "app/");
+    await lists(page, numbered("", 100));
+    await press(page.locator(".bucket-bar"), "Next page");
+    await lists(page, numbered("", 100, 100));
+    await press(page.locator(".bucket-bar"), "Previous page");
+    await lists(page, numbered("", 100));
+    await page.getByLabel("Name begins with").fill("00030");
+    await lists(page, numbered("", 10, 300));
+    await page.goBack();
+
+    await page.getByLabel("Select app/").check();
+    await press(page, "Delete");
+    await sees(page, "310 objects, 3 KiB. This cannot be undone.");
+    assert.ok(await page.getByRole("button", { name: "Delete for good" }).isDisabled());
+    await checkLooks(page, "delete");
+    line.fault = ({ query }) => query.has("delete") && "hold";
+    await attempt(page, "Delete for good", { "to confirm": "delete" });
+    await eventually(() => assert.equal(line.held.length, 1));
+    await press(page, "Stop");
+    line.release();
+    await sees(page, "300 objects deleted");
+    await submit(page, "Done");
+    assert.equal((await keysOf(store, "logs")).length, 12);
+
+    await page.getByLabel("Select app/").check();
+    await press(page, "Delete");
+    await submit(page, "Delete for good", { "to confirm": "delete" });
+    await lists(page, ["apple/", "app.txt"]);
+    assert.deepEqual(await keysOf(store, "logs"), ["app.txt", "apple/kept"]);
+  });
+});
+
+test("any key is shown as text, opened, restored and deleted", async () => {
+  // In the order of their bytes: the key, and how it is shown where that differs.
+  const names = [
+    ["\0\x01\r\n", "“U+0000U+0001U+000DU+000A”"],
+    [" spaces ", "“ spaces ”"],
+    [".."],
+    ["<img src=x onerror=alert(1)>&amp;'\""],
+    ["a+b %2F%#?versionId=1&key=\\"],
+    ["gpj\u202eexe", "gpjU+202Eexe"],
+    ["w".repeat(1024)],
+    ["שלום مرحبا 日本語 🍷.txt"],
+  ] as const;
+  const keys = names.map(([key]) => key);
+  await makeBucket(store, "names", [], { versioned: true });
+  await visit(store, "#/buckets/names?prefix=%2F..%2F%2F%01%2F", async (page) => {
+    await choose(page, [file("deep", Buffer.alloc(8 * MIB + 1))]);
+    await lists(page, ["deep"]);
+    await press(page, "Close uploads");
+    // Node's fetch would fold the dots.
+    await page.evaluate(async (keys) => {
+      const headers = { "x-ullage-token": (await (await fetch("api/session")).json()).token };
+      for (const [index, key] of keys.entries()) {
+        for (const body of [`old ${index}`, `new ${index}`])
+          await fetch(`api/s3?bucket=names&key=${encodeURIComponent(key)}`, { method: "PUT", headers, body });
+      }
+    }, keys);
+    assert.deepEqual(await keysOf(store, "names"), [...keys, "/..//\x01/deep"].sort());
+    await follow(page, "names");
+    await lists(page, ["/", ...names.map(([key, shown]) => shown ?? key)]);
+    await checkLooks(page, "folder");
+
+    const rows = page.locator(".bucket-name a");
+    for (const index of keys.keys()) {
+      await rows.nth(index + 1).click();
+      await previews(page, `new ${index}`);
+      await press(page, "Restore");
+      await submit(page, "Restore");
+      await previews(page, `old ${index}`);
+      await page.goBack();
+    }
+    assert.deepEqual(await download(page, `Download ${keys.at(-1)}`), {
+      name: keys.at(-1),
+      bytes: Buffer.from("old 7"),
+    });
+    for (const inside of ["../", "/", "U+0001/", "deep"]) {
+      await rows.first().click();
+      await lists(page, [inside]);
+    }
+    await follow(page, "names");
+    await sees(page, "9 items");
+    await page.getByLabel("Select all").check();
+    await press(page, "Delete");
+    await page.getByLabel("Delete all versions too").check();
+    await sees(page, "25 versions");
+    await submit(page, "Delete for good", { "to confirm": "delete" });
+    assert.deepEqual(await keysOf(store, "names", "versions"), []);
+  });
+});

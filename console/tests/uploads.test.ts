@@ -1,0 +1,227 @@
+// Uploads: by button and by dropping, and through whatever may happen on their way.
+
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { mkdirSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import type { Page } from "playwright-core";
+import { type Line, visitOverLine } from "./buckets/line";
+import {
+  choose,
+  FILES,
+  file,
+  follow,
+  holds,
+  keysOf,
+  lists,
+  MIB,
+  makeBucket,
+  numbered,
+  press,
+  sees,
+} from "./buckets/steps";
+import {
+  admin,
+  checkLooks,
+  createUser,
+  eventually,
+  s3,
+  screenshot,
+  signIn,
+  startStore,
+  tryS3,
+  visit,
+} from "./harness";
+
+const store = await startStore();
+after(store.stop);
+
+/** Of two parts. */
+const LARGE = randomBytes(8 * MIB + 4321);
+const large = file("large", LARGE);
+
+/** Begins to upload LARGE, and returns when its first part is stored and its second has met `fault`. */
+async function halfway(page: Page, line: Line, fault: "cut" | "hold", path = large): Promise<void> {
+  line.fault = ({ part }) => part === 2 && fault;
+  const first = page.waitForEvent("requestfinished", (request) => request.url().endsWith("partNumber=1"));
+  await Promise.all([first, choose(page, [path])]);
+  if (fault === "hold") await eventually(() => assert.equal(line.held.length, 1));
+  else await sees(page, "The upload resumes by itself");
+}
+
+test("files and folders are uploaded by button and by dropping, over plain HTTP", async () => {
+  await makeBucket(store, "ways");
+  const steps = async (page: Page) => {
+    await choose(page, [file("a+b %41#.txt", "hello"), file("empty", ""), large]);
+    await sees(page, "3 files uploaded");
+    await lists(page, ["a+b %41#.txt", "empty", "large"]);
+    await holds(store, "/ways/in/large", LARGE);
+    const { headers } = await tryS3(store, "HEAD", "/ways/in/a%2Bb%20%2541%23.txt", {
+      headers: { "x-amz-checksum-mode": "ENABLED" },
+    });
+    assert.deepEqual(
+      [headers.get("content-type"), headers.get("x-amz-checksum-crc32")],
+      ["text/plain", "NhCmhg=="],
+    );
+
+    file("chosen/deep/one", "1");
+    await choose(page, [join(FILES, "chosen")], "Upload folder");
+    await sees(page, "1 file uploaded");
+
+    // More than the 100 that Chromium reads of a folder at a time.
+    const many = numbered("dropped/many/", 101);
+    for (const name of many) file(name, name);
+    mkdirSync(join(FILES, "dropped/nothing"));
+    const mouse = await page.context().newCDPSession(page);
+    const data = { items: [], files: [join(FILES, "dropped"), file("loose", "2")], dragOperationsMask: 1 };
+    const drag = (type: "dragEnter" | "dragOver" | "drop") =>
+      mouse.send("Input.dispatchDragEvent", { type, x: 600, y: 500, data });
+    await drag("dragEnter");
+    await drag("dragOver");
+    await sees(page, "Drop to upload to ways/in/");
+    await drag("drop");
+    await sees(page, "103 files uploaded");
+    const all = ["a+b %41#.txt", "chosen/deep/one", ...many, "dropped/nothing/", "empty", "large", "loose"];
+    assert.deepEqual(
+      await keysOf(store, "ways"),
+      all.map((name) => `in/${name}`),
+    );
+  };
+  await visit(store, "#/buckets/ways?prefix=in/", steps, { lan: true });
+});
+
+test("nothing is replaced without asking, though the user may not read", async () => {
+  await makeBucket(store, "taken", ["one", "two", "three"]);
+  const Statement = [{ Effect: "Allow", Action: "s3:PutObject", Resource: "arn:aws:s3:::taken/*" }];
+  await visit(
+    await createUser(store, "writer", { Version: "2012-10-17", Statement }),
+    "#/buckets/taken",
+    async (page) => {
+      const names = ["one", "two", "three", "four"];
+      await choose(
+        page,
+        names.map((name) => file(name, "new")),
+      );
+      await sees(page, "Replace 3 files?");
+      await checkLooks(page, "upload-conflict");
+      await press(page, "Replace two");
+      await sees(page, "Replace 2 files?");
+      await press(page, "Skip all");
+      await sees(page, "2 of 4 files uploaded");
+      assert.deepEqual(await Promise.all(names.map((name) => s3(store, "GET", `/taken/${name}`))), [
+        "one",
+        "new",
+        "three",
+        "new",
+      ]);
+    },
+  );
+});
+
+test("a key that is taken before or during an upload is asked about, and no part is wasted", async () => {
+  await makeBucket(store, "race");
+  await visitOverLine(store, "#/buckets/race", async (page, line) => {
+    await halfway(page, line, "hold");
+    await s3(store, "PUT", "/race/large", { body: "theirs" });
+    line.release();
+    await sees(page, "Replace 1 file?");
+    assert.equal(await s3(store, "GET", "/race/large"), "theirs");
+    await press(page, "Replace large");
+    await sees(page, "1 file uploaded");
+    await holds(store, "/race/large", LARGE);
+    await choose(page, [large]);
+    await sees(page, "Replace 1 file?");
+    assert.deepEqual(line.parts, [1, 2]);
+  });
+});
+
+test("an upload resumes after a lost connection, on another page too", async () => {
+  await makeBucket(store, "lost");
+  await visitOverLine(store, "#/buckets/lost", async (page, line) => {
+    await halfway(page, line, "cut");
+    line.fault = () => "cut";
+    await follow(page, "Settings");
+    await sees(page.locator("main"), "The store does not answer");
+    await screenshot(page, "upload-lost");
+    line.release();
+    await sees(page, "1 file uploaded");
+    assert.deepEqual(line.parts, [1, 2]);
+    await holds(store, "/lost/large", LARGE);
+  });
+});
+
+test("an upload resumes after a new sign-in", async () => {
+  await makeBucket(store, "again");
+  await visitOverLine(store, "#/buckets/again", async (page, line) => {
+    await halfway(page, line, "cut");
+    await page.context().clearCookies();
+    await page.locator(".sign-in").waitFor();
+    line.release();
+    await signIn(page, store);
+    await sees(page, "1 file uploaded");
+    assert.deepEqual(line.parts, [1, 2]);
+    await holds(store, "/again/large", LARGE);
+  });
+});
+
+test("a lost answer makes neither a conflict nor a second version", async () => {
+  await makeBucket(store, "unheard", [], { versioned: true });
+  await visitOverLine(store, "#/buckets/unheard", async (page, line) => {
+    const once = new Set(["PUT small false", "POST large true"]);
+    line.fault = ({ method, query }) =>
+      once.delete(`${method} ${query.get("key")} ${query.has("uploadId")}`) && "lose the answer";
+    await choose(page, [file("small", "small"), large]);
+    await sees(page, "2 files uploaded");
+    assert.equal(once.size, 0);
+    assert.deepEqual(await keysOf(store, "unheard", "versions"), ["large", "small"]);
+  });
+});
+
+test("an upload tells its rate and time left, and cancelling frees its parts", async () => {
+  await makeBucket(store, "cancel");
+  await visit(store, "#/buckets/cancel", async (page) => {
+    const network = await page.context().newCDPSession(page);
+    await network.send("Network.enable");
+    await network.send("Network.emulateNetworkConditions", {
+      offline: false,
+      latency: 0,
+      downloadThroughput: -1,
+      uploadThroughput: 20_000,
+    });
+    await choose(page, [large]);
+    await sees(page, /of 8 MiB · .*B\/s · .* left/);
+    await screenshot(page, "upload-running");
+    assert.deepEqual(await keysOf(store, "cancel", "uploads"), ["large"]);
+    await press(page, "Cancel large");
+    await sees(page, "0 of 1 file uploaded");
+    assert.deepEqual([await keysOf(store, "cancel", "uploads"), await keysOf(store, "cancel")], [[], []]);
+  });
+});
+
+test("a refusal is told, and the upload can be tried again", async () => {
+  await makeBucket(store, "full");
+  await admin(store, "PUT", "buckets/full/quota", { bytes: MIB });
+  await visit(store, "#/buckets/full", async (page) => {
+    await choose(page, [large]);
+    await sees(page, "1 upload failed");
+    await sees(page, /quota/);
+    await admin(store, "PUT", "buckets/full/quota", {});
+    await press(page, "Retry large");
+    await sees(page, "1 file uploaded");
+    await holds(store, "/full/large", LARGE);
+  });
+});
+
+test("a file that disappears is not taken for a lost connection", async () => {
+  await makeBucket(store, "gone");
+  await visitOverLine(store, "#/buckets/gone", async (page, line) => {
+    const path = file("fleeting", LARGE);
+    await halfway(page, line, "cut", path);
+    rmSync(path);
+    await sees(page, "The file cannot be read");
+    await press(page, "Skip fleeting");
+    await sees(page, "0 of 1 file uploaded");
+    assert.deepEqual(await keysOf(store, "gone", "uploads"), []);
+  });
+});
