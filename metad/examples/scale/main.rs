@@ -1,11 +1,13 @@
-//! Measures what one more commit, one page of a listing and the node's memory cost at 10^5, 10^6, … objects.
+//! Measures what one more commit, one page of a listing and the node's memory cost at 10^5, 10^6, … objects, and
+//! at the last size what lifecycle rules cost.
 //!
 //! `cargo build --release --workspace --locked --example scale && target/release/examples/scale [OBJECTS] [DIRECTORY]`:
 //! up to OBJECTS (default 10^6) in a directory that is made below DIRECTORY and removed. Objects are kept in the FAT,
 //! 100 bytes each; their keys come in random order. 10^7 take a quarter of an hour and some 10 GB.
 
-#[path = "../tests/fakes/mod.rs"]
+#[path = "../../tests/fakes/mod.rs"]
 mod fakes;
+mod lifecycle;
 
 use fakes::{Gateway, Node};
 use futures::future::try_join_all;
@@ -67,7 +69,10 @@ async fn measure(home: &Path, objects: u64) -> Result<(), Box<dyn Error>> {
         );
         size *= 10;
     }
-    Ok(())
+    if stored == 0 {
+        return Err("OBJECTS must be 100000 at least".into());
+    }
+    lifecycle::measure(home, node, &gateway).await
 }
 
 /// The key of an object: numbers in an order of their own, spread evenly over all keys.
@@ -112,6 +117,11 @@ async fn pages(node: &Node, gateway: &Gateway) -> Result<Vec<Duration>, Box<dyn 
             return Err("not a listing".into());
         };
         drop(page);
+        // The session must outlive the pages, however slow they are.
+        gateway
+            .renew(node, 0)
+            .await
+            .map_err(|error| format!("{error:?}"))?;
     }
     took.sort();
     Ok(took)
