@@ -13,6 +13,7 @@ mod gateway;
 mod gentle_end;
 mod identities;
 mod join_key;
+mod kek_rotation;
 mod leader;
 mod main_job;
 mod monitoring;
