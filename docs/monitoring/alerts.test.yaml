@@ -403,3 +403,56 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageVersionsMixed", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 5h, exp_samples: []}
+  # A webhook is away until its queue is full. Every gateway tells of it.
+  - interval: 1m
+    input_series:
+      - {series: 'ullage_gateway_outbox_failing_targets{kind="notification",instance="a"}', values: '0x9 1x39 0x10'}
+      - {series: 'ullage_gateway_outbox_failing_targets{kind="notification",instance="b"}', values: '0x9 1x39 0x10'}
+      - {series: 'ullage_gateway_outbox_full_targets{kind="notification",instance="a"}', values: '0x34 1x14 0x10'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 20m, exp_samples: []}
+      - expr: *firing
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="UllageDeliveriesStuck", severity="warning"}', value: 1}
+      - expr: *firing
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="UllageDeliveriesStuck", severity="critical"}', value: 1}
+          - {labels: '{alertname="UllageDeliveriesStuck", severity="warning"}', value: 1}
+      - {expr: *firing, eval_time: 55m, exp_samples: []}
+  # A destination refuses a replica.
+  - interval: 1m
+    input_series:
+      - {series: 'ullage_gateway_outbox_deliveries_total{kind="replication",outcome="failed",instance="a"}', values: '0x9 1x80'}
+      - {series: 'ullage_gateway_outbox_deliveries_total{kind="replication",outcome="retried",instance="a"}', values: '0+1x90'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 9m, exp_samples: []}
+      - expr: *firing
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="UllageReplicasFailed", severity="warning"}', value: 1}
+      - {expr: *firing, eval_time: 80m, exp_samples: []}
+  # Lifecycle rules do not get through their work. Chunks that copies share may wait for ever.
+  - interval: 4m
+    input_series:
+      - {series: 'ullage_metad_lifecycle_backlog{of="due",instance="a"}', values: '10000x194 0x20'}
+      - {series: 'ullage_metad_lifecycle_backlog{of="transitions_pending",instance="a"}', values: '5x215'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 11h, exp_samples: []}
+      - expr: *firing
+        eval_time: 12h30m
+        exp_samples:
+          - {labels: '{alertname="UllageLifecycleBehind", severity="warning"}', value: 1}
+      - {expr: *firing, eval_time: 13h30m, exp_samples: []}
+  # The leader's clock jumps a day ahead, and is set right.
+  - interval: 1m
+    input_series:
+      - {series: 'ullage_metad_lifecycle_clock_behind_seconds{instance="a"}', values: '0x9 82800-540x19 0x10'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 12m, exp_samples: []}
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="UllageLifecycleClockBehind", severity="critical"}', value: 1}
+      - {expr: *firing, eval_time: 35m, exp_samples: []}

@@ -239,6 +239,53 @@ groups:
           summary: "{{ $value }} buckets have used up their quotas"
           description: "Writes to them are refused."
           runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/QuotaFull.md
+  - name: ullage-bucket-rules
+    rules:
+      - alert: UllageDeliveriesStuck
+        expr: |
+          max by (cluster, namespace, kind) (ullage_gateway_outbox_failing_targets) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} targets of {{ $labels.kind }} do not take what is sent"
+          description: "It waits in their queues, and is tried again."
+          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/DeliveriesStuck.md
+      - alert: UllageDeliveriesStuck
+        expr: |
+          max by (cluster, namespace, kind) (ullage_gateway_outbox_full_targets) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The queues of {{ $value }} targets of {{ $labels.kind }} are full"
+          description: "Changes that would make an event are refused; new versions are not replicated."
+          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/DeliveriesStuck.md
+      - alert: UllageReplicasFailed
+        expr: |
+          sum by (cluster, namespace) (increase(ullage_gateway_outbox_deliveries_total{kind="replication",outcome="failed"}[1h])) > 0
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: "Replicas were given up"
+          description: "Their destination lacks these versions until a resync."
+          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/ReplicasFailed.md
+      - alert: UllageLifecycleBehind
+        expr: |
+          min by (cluster, namespace, of) (ullage_metad_lifecycle_backlog{of=~"due|walks"}) > 0
+        for: 12h
+        labels: {severity: warning}
+        annotations:
+          summary: "Lifecycle rules have had a backlog ({{ $labels.of }}) for 12 hours"
+          description: "Objects expire and change their class late."
+          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/LifecycleBehind.md
+      - alert: UllageLifecycleClockBehind
+        expr: |
+          max by (cluster, namespace) (ullage_metad_lifecycle_clock_behind_seconds) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The leader's clock is {{ $value | humanizeDuration }} ahead of lifecycle rules"
+          description: "They are catching up. If that clock is wrong, objects expire early."
+          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/LifecycleClockBehind.md
   - name: ullage-vendors
     rules:
       - alert: UllageRoomLow

@@ -152,7 +152,7 @@ gateway:
     maxUnavailable: 1
   # -- More settings, by the names in `ullage gateway --help`: `{upload_memory: 1GiB}`
   config: {}
-  # -- Requests and limits
+  # -- Requests and limits. S3 Select can take 640Mi more: request 1152Mi where it is used, and set no limit below that
   resources: {requests: {memory: 512Mi}}
   # -- Annotations of the Pods
   podAnnotations: {}
