@@ -32,7 +32,7 @@ export JEMALLOC_SYS_WITH_LG_PAGE := 16
 endif
 
 .NOTPARALLEL:
-.PHONY: help run build build-needs test test-tools test-build test-unit test-cluster test-upgrade test-kubernetes lint fmt scripts alerts chart clippy deny advisories bench package image
+.PHONY: help run build build-needs test test-tools test-build test-unit test-cluster test-console test-upgrade test-kubernetes lint fmt scripts alerts chart console console-check clippy deny advisories bench package image
 
 help: ## This list.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "%-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -47,7 +47,7 @@ build-needs:
 	@$(SCRIPTS)/build-needs.sh
 	@$(SCRIPTS)/rocksdb-library.sh
 
-test: test-build test-unit test-cluster ## Everything: unit tests, then whole clusters with real clients.
+test: test-build test-unit test-cluster test-console ## Everything: unit tests, whole clusters with real clients, the console in a browser.
 
 test-tools: ## The clients that tests run, into target/test-tools.
 	@$(SCRIPTS)/test-tools.sh $(TOOLS)
@@ -62,6 +62,10 @@ test-unit: ## Only the tests of single crates.
 
 test-cluster: ## Only the tests in integration/ (after `make test-build`).
 	ULLAGE_TEST_TOOLS=$(TOOLS)/venv/bin $(CARGO) test $(CLUSTER_TEST_FLAGS) $(CLUSTER_TESTS) --no-fail-fast -- --test-threads=$(CLUSTER_TEST_THREADS)
+
+test-console: ## Only the console's tests, in Chromium (after `make build`).
+	@$(SCRIPTS)/console-tools.sh --browser
+	cd console && npm test
 
 test-upgrade: build-needs ## A cluster of the release before goes over to today's and back while it is used (not in CI).
 	$(CARGO) build $(FLAGS) --bins
@@ -79,7 +83,7 @@ image: package ## A container image, ullage:latest and ullage:VERSION (DOCKER=po
 	version=$$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml) \
 		&& $(DOCKER) build --file packaging/Dockerfile --tag ullage --tag "ullage:$$version" target/package
 
-lint: fmt scripts chart clippy deny ## Format, shell scripts, the Helm chart, clippy, licences and sources of dependencies.
+lint: fmt scripts chart console-check clippy deny ## Format, shell scripts, the Helm chart, the console, clippy, licences and sources of dependencies.
 
 fmt:
 	$(CARGO) fmt --all --check
@@ -92,6 +96,14 @@ alerts: ## Check alert rules and dashboards.
 
 chart: ## Check the Helm chart.
 	@$(SCRIPTS)/check-chart.sh $(LINT_TOOLS)
+
+console: ## Build console/dist anew, after a change in console/src (needs Node.js).
+	@$(SCRIPTS)/console-tools.sh
+	cd console && npm run build
+
+console-check: ## Check the console's format, lints and types, and that console/dist is up to date.
+	@$(SCRIPTS)/console-tools.sh
+	cd console && npm run check
 
 clippy: build-needs
 	$(CARGO) clippy $(FLAGS) --all-targets -- -D warnings

@@ -12,8 +12,8 @@ export interface Forecast {
 }
 
 const BOUNDS = ["device_class", "regions", "max_price", "max_latency_ms", "min_availability"] as const;
-/** No class can have this name, so none lends its bounds to the question. */
-const SUPPOSED = "(new)";
+/** The admin API gives no class this name, so none lends its bounds to the question. */
+const SUPPOSED = ".supposed";
 
 /** `before` is the rule that the class has now. */
 export async function forecast(name: string, rule: Rule, before?: Rule): Promise<Forecast> {

@@ -1,6 +1,7 @@
 // The console in a real Chromium: one browser for a file of tests, a fresh profile for each visit.
 
 import assert from "node:assert/strict";
+import { execSync } from "node:child_process";
 import { after } from "node:test";
 import { type Browser, type BrowserContext, chromium, type Page } from "playwright-core";
 import { bundle } from "../../scripts/bundle";
@@ -74,7 +75,7 @@ export async function go(page: Page, route: string): Promise<void> {
 
 async function newContext(): Promise<BrowserContext> {
   browser ??= chromium.launch({
-    executablePath: process.env.ULLAGE_CHROMIUM ?? "/usr/bin/chromium",
+    executablePath: process.env.ULLAGE_CHROMIUM ?? execSync("command -v chromium").toString().trim(),
     args: [
       "--disable-gpu",
       "--no-proxy-server",

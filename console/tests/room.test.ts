@@ -1,0 +1,105 @@
+// Classes and reservations.
+
+import assert from "node:assert/strict";
+import { after, test } from "node:test";
+import type { StorageClass } from "../src/classes/rule";
+import type { Reservation } from "../src/reservations/api";
+import { admin, checkLooks, createUser, s3, startStore, visit } from "./harness";
+import { fill, press, refused, see, submit } from "./harness/steps";
+
+const store = await startStore();
+after(store.stop);
+
+const storedClass = async (name: string) => ({
+  ...(await admin<StorageClass[]>(store, "GET", "classes")).find((known) => known.name === name),
+  settings_version: 0,
+});
+
+test("a class is saved after a forecast, and an edit keeps what it does not touch", () =>
+  visit(store, "#/classes", async (page) => {
+    await press(page, "Create class");
+    await fill(page, {
+      Name: "STANDARD",
+      Copies: "3",
+      "A write needs": "1",
+      Regions: " eu-*, uk ,",
+      "Highest price": "0",
+      "Highest latency (ms)": "40",
+      "Lowest availability (%)": "99.9",
+      "Chunk size": "1.5 mib",
+    });
+    await refused(page, "Review", "There is a class STANDARD already");
+    await checkLooks(page, "class-form");
+    await fill(page, { Name: "GLACIER" });
+    await submit(page, "Review");
+    await see(page, "Too few vendors meet this rule");
+    await submit(page, "Save");
+    const made = {
+      name: "GLACIER",
+      copies: 3,
+      least: 1,
+      zones: 0,
+      pieces: 1,
+      chunk_bytes: 1536 * 1024,
+      device_class: null,
+      regions: ["eu-*", "uk"],
+      max_price: 0,
+      max_latency_ms: 40,
+      min_availability: 0.999,
+      settings_version: 0,
+    };
+    assert.deepEqual(await storedClass("GLACIER"), made);
+    await see(page, "99.9% available");
+    await checkLooks(page, "classes");
+
+    await press(page, "Edit GLACIER");
+    await fill(page, { Copies: "2" });
+    await submit(page, "Review");
+    await see(page, "from 3 to 2 copies");
+    assert.deepEqual(await storedClass("GLACIER"), made);
+    await submit(page, "Save");
+    assert.deepEqual(await storedClass("GLACIER"), { ...made, copies: 2 });
+  }));
+
+test("root reserves room for a user, who sees it used, extends it, returns it and reserves more", async () => {
+  const anna = await createUser(store, "anna", "readwrite");
+  const hers = () => admin<Reservation[]>(anna, "GET", "reservations");
+  await admin(store, "POST", "reservations", { bytes: "8MiB", seconds: "1d" });
+  await visit(store, "#/reservations", async (page) => {
+    await press(page, "Reserve room");
+    await fill(page, { Size: "1 PiB", Owner: { label: "anna" } });
+    await refused(page, "Reserve", /room/i);
+    await fill(page, { Size: "64 MiB" });
+    await submit(page, "Reserve");
+    await see(page, "0 B of 64 MiB");
+    await checkLooks(page, "reservations");
+  });
+  const id = (await hers())[0]?.reservation ?? assert.fail("she has none");
+  await s3(anna, "PUT", "/backups");
+  await s3(anna, "PUT", "/backups/monday", {
+    body: Buffer.alloc(4 << 20),
+    headers: { "x-ullage-reservation": id },
+  });
+
+  await visit(anna, "#/reservations", async (page) => {
+    await see(page, "4 MiB of 64 MiB");
+    assert.deepEqual(await page.locator("tbody a").allInnerTexts(), [id]);
+    await page.locator("tbody a").click();
+    await press(page, "Extend");
+    await submit(page, "Extend");
+    assert.equal(Math.round((Date.parse((await hers())[0]?.until ?? "") - Date.now()) / 86_400_000), 30);
+    await checkLooks(page, "reservation");
+    await press(page, "Return");
+    await submit(page, "Return");
+    await see(page, "Returned");
+
+    await page.goBack();
+    await press(page, "Reserve room");
+    await fill(page, { Size: "16M", Duration: " 12 h " });
+    await submit(page, "Reserve");
+    assert.deepEqual((await hers()).map(({ state, bytes }) => `${state} ${bytes >> 20}`).sort(), [
+      "active 16",
+      "returned 64",
+    ]);
+  });
+});

@@ -1,0 +1,76 @@
+// Reading and writing text: answers, units and policies. These need no browser.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { errorOf, parseJson } from "../src/api/http";
+import { escapeXml, parseXml, textOf } from "../src/api/xml";
+import { exactBytes, formatBytes, formatDuration, parseBytes } from "../src/format";
+import { checkPolicy } from "../src/policy/check";
+import { templates } from "../src/policy/templates";
+
+test("large integers stay exact, and all other JSON as it is", () => {
+  assert.deepEqual(
+    parseJson('[9223372041149743105, 9007199254740991, 0.50000000000000000001, "\\" 9223372041149743105"]'),
+    ["9223372041149743105", 9007199254740991, 0.5, '" 9223372041149743105'],
+  );
+});
+
+test("any key survives XML", () => {
+  for (const key of [" a\r\n\tb ", "\u0001\uffff", "<?character 65?>&#x41;]]>'\"", "🍷"]) {
+    assert.equal(textOf(parseXml(`<Key>${escapeXml(key)}</Key>`)), key);
+  }
+  assert.equal(textOf(parseXml("<Key>&#x1F;&amp;#x1;</Key>")), "\u001f&#x1;");
+});
+
+test("errors are read from each API, and a proxy's page is not shown", () => {
+  const xml = "<Error><Code>C</Code><Message>m</Message></Error>";
+  for (const body of ['{"code":"C","message":"m"}', xml, `<ErrorResponse>${xml}</ErrorResponse>`]) {
+    const { code, message } = errorOf(400, body);
+    assert.deepEqual([code, message], ["C", "m"]);
+  }
+  for (const body of ["", "{", "<html><hr>Bad Gateway</html>"])
+    assert.match(errorOf(502, body).message, /status 502/);
+});
+
+test("units are written for people, and read as on the command line", () => {
+  assert.deepEqual([0, 1023, 1536, 2 ** 20 - 1].map(formatBytes), ["0 B", "1023 B", "1.5 KiB", "1 MiB"]);
+  assert.deepEqual([0.44, 59_999, 3_900_000].map(formatDuration), ["0.4 ms", "59 s", "1 h 5 min"]);
+  assert.deepEqual(["7", " 1.5 kib ", "2K", "2KB"].map(parseBytes), [7, 1536, 2048, 2000]);
+  for (const bytes of [0, 1025, 3 * 2 ** 40]) assert.equal(parseBytes(exactBytes(bytes)), bytes);
+  for (const text of ["", "-1", "1,5 GiB", "9 PiB"]) assert.throws(() => parseBytes(text));
+});
+
+test("mistakes and risks in a policy are named", () => {
+  const good = {
+    Effect: "Allow",
+    Principal: { AWS: "000000000001" },
+    Action: "s3:GetObject",
+    Resource: "arn:aws:s3:::b/*",
+  };
+  const check = (change: object, expected: RegExp) => {
+    const findings = checkPolicy(JSON.stringify({ Statement: { ...good, ...change } }), "b");
+    assert.match(findings.map(({ message }) => message).join("\n"), expected);
+  };
+  check({}, /^$/);
+  check({ Effect: "allow" }, /Effect must be/);
+  check({ Conditions: {} }, /“Conditions” is not one of/);
+  check({ Principal: undefined }, /either Principal or/);
+  check({ Action: [null] }, /not an action/);
+  check({ Action: "s3:ListBucket" }, /about a bucket/);
+  check({ Resource: "arn:aws:s3:::b" }, /about objects/);
+  check({ Resource: "arn:aws:s3:::c/*" }, /outside this bucket/);
+  check({ Principal: "*" }, /Anybody may read/);
+  check({ Principal: { AWS: ["*"] }, Action: "s3:*" }, /Anybody may make changes/);
+  for (const text of ["{", "null", "[]", "{}", '{"Statement":[null]}'])
+    assert.equal(checkPolicy(text)[0]?.tone, "bad");
+});
+
+test("no template has a mistake", () => {
+  for (const bucket of ["b", undefined]) {
+    const findings = [...templates({ bucket }).values()].flatMap((text) => checkPolicy(text, bucket));
+    assert.deepEqual(
+      findings.filter(({ tone }) => tone === "bad"),
+      [],
+    );
+  }
+});
