@@ -27,6 +27,7 @@ const SESSION_URL = "api/session";
 const RENEW_EVERY_MS = 60_000;
 
 let renewedAt = 0;
+let renewal: Promise<void> | undefined;
 let expiry: ReturnType<typeof setTimeout> | undefined;
 
 /** The session, for components inside the layout. */
@@ -54,6 +55,9 @@ export async function signIn(keys: { access_key: string; secret_key: string }): 
 
 /** Ends the session and loads the page anew, so that nothing of it stays in memory. */
 export async function signOut(): Promise<void> {
+  // The answer to a renewal would bring the cookie back, and this very click may have begun one.
+  renewedAt = Date.now();
+  await renewal;
   await checkSession();
   const { phase, session } = sessionState.value;
   if (phase === "active") {
@@ -73,7 +77,7 @@ export function keepAlive(): void {
   if (phase !== "active" || Date.now() - renewedAt < RENEW_EVERY_MS) return;
   renewedAt = Date.now();
   // A renewal that fails is repeated in a minute, long before the session ends.
-  checkSession({ method: "PUT", headers: { [TOKEN_HEADER]: session.token } }).catch(() => {});
+  renewal = checkSession({ method: "PUT", headers: { [TOKEN_HEADER]: session.token } }).catch(() => {});
 }
 
 /** The token for TOKEN_HEADER. While there is no session, waits until the user has signed in again. */

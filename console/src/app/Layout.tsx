@@ -10,7 +10,7 @@ import { SECTIONS, type Section, useListedSections } from "./sections";
 import { ThemeSwitch } from "./ThemeSwitch";
 
 export function Layout() {
-  const { root } = useSession();
+  const { root, token } = useSession();
   const { path } = useRoute();
   const listed = useListedSections();
   const current = path.length ? SECTIONS.find((section) => section.path === path[0]) : listed[0];
@@ -19,6 +19,10 @@ export function Layout() {
     if (!main.current?.contains(document.activeElement)) main.current?.focus();
     scrollTo(0, 0);
   }, [href(path)]);
+  // After a new sign-in the focus comes back from that page.
+  useLayoutEffect(() => {
+    if (document.activeElement === document.body) main.current?.focus({ preventScroll: true });
+  }, [token]);
   return (
     <div class="layout">
       <Sidebar sections={listed} current={current} onSkip={() => main.current?.focus()} />

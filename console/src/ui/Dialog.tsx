@@ -29,6 +29,12 @@ export function Dialog({ title, onClose, wide, locked, children }: Props & { loc
     dialog.querySelector<HTMLElement>(":is(input, select, textarea):enabled")?.focus();
     return () => dialog.close();
   }, [active]);
+  const cancel = (event: Event) => {
+    if (event.target !== ref.current) return;
+    event.preventDefault();
+    if (!locked) onClose();
+  };
+  // A second Escape closes it without asking.
   const closed = () => {
     if (!active || !ref.current || ref.current.open) return;
     if (locked) ref.current.showModal();
@@ -40,7 +46,7 @@ export function Dialog({ title, onClose, wide, locked, children }: Props & { loc
       class={wide ? "dialog wide" : "dialog"}
       aria-labelledby={id}
       onClose={closed}
-      onCancel={(event) => locked && event.preventDefault()}
+      onCancel={cancel}
     >
       <div class="dialog-title">
         <h2 id={id}>{title}</h2>

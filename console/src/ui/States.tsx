@@ -26,9 +26,11 @@ export function Loaded<T>({
 }) {
   const { data, error, reload } = resource;
   if (error instanceof ApiError && error.status === 403) {
+    const action = /to perform: (\S+)/.exec(error.message)?.[1];
     return (
       <Empty icon="lock" title="Not allowed">
-        {messageOf(error)} Ask your administrator for access.
+        {action ? `This needs the permission ${action}.` : messageOf(error)} Ask your administrator for
+        access.
       </Empty>
     );
   }

@@ -31,13 +31,18 @@ export async function checkLooks(page: Page, name: string): Promise<void> {
 export async function checkAccessibility(page: Page, rules?: string[]): Promise<void> {
   if (!(await page.evaluate("'axe' in window"))) await page.evaluate(axe.source);
   const options: axe.RunOptions = { runOnly: rules, resultTypes: ["violations"], preload: false };
-  const violations = await page.evaluate<axe.Result[]>(
-    `axe.run(${JSON.stringify(options)}).then((all) => all.violations)`,
-  );
-  assert.deepEqual(
-    violations.flatMap(({ id, nodes }) => nodes.map((node) => `${id}: ${node.html}: ${node.failureSummary}`)),
-    [],
-  );
+  // Axe takes many steps, and misjudges elements that a refresh removes in between.
+  await eventually(async () => {
+    const violations = await page.evaluate<axe.Result[]>(
+      `axe.run(${JSON.stringify(options)}).then((all) => all.violations)`,
+    );
+    assert.deepEqual(
+      violations.flatMap(({ id, nodes }) =>
+        nodes.map((node) => `${id}: ${node.html}: ${node.failureSummary}`),
+      ),
+      [],
+    );
+  });
 }
 
 /** Saves a picture if ULLAGE_CONSOLE_SCREENSHOTS names a folder. */
