@@ -2,7 +2,7 @@
 //! format level, and what its own release found in it. Here today's binary opens it, is used, goes over to today's
 //! format level, and must find everything at every step.
 //!
-//! `ULLAGE_RELEASED_BIN`, the binary of the release that wrote the data, shows the way back too.
+//! `ULLAGE_RELEASED_BIN`, the binary of a release, shows the way back too, with the data of its level and those before.
 
 mod inventory;
 mod make;
@@ -14,12 +14,14 @@ use anyhow::{Context as _, ensure};
 use inventory::{Inventory, User};
 use serde::{Deserialize, Serialize};
 use ullage_integration::admin_json::Admin;
-use ullage_integration::clients::repository;
+use ullage_integration::clients::{Client, repository};
 use ullage_integration::content::Content;
+use ullage_integration::daemon::binary;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::{Request, S3};
 use ullage_integration::settle;
 use ullage_integration::standalone::{Options, Standalone};
+use ullage_model::namespace::FEATURES_LEVEL;
 
 /// Keys that the test writes to begin with it; all others stay as they were.
 const TODAY: &str = "today/";
@@ -57,6 +59,58 @@ impl Upgrade {
             &admin.run(&["--json", "upgrade", command])?,
         )?)
     }
+}
+
+/// The binary of an earlier release.
+struct Released {
+    binary: PathBuf,
+    /// The newest that it knows.
+    format_level: u32,
+}
+
+impl Released {
+    async fn from_environment() -> anyhow::Result<Option<Self>> {
+        let Some(binary) = std::env::var_os("ULLAGE_RELEASED_BIN").map(PathBuf::from) else {
+            return Ok(None);
+        };
+        let store = Standalone::start(Options {
+            binary: Some(binary.clone()),
+            ..Options::single()
+        })
+        .await?;
+        // The release before the command knows level 1 only.
+        let format_level =
+            Upgrade::ask(&Admin::of(&store)?, "status").map_or(1, |upgrade| upgrade.known_by_all);
+        Ok(Some(Self { binary, format_level }))
+    }
+
+    /// What starts it on `data`.
+    fn options(&self, data: &Path) -> Options {
+        Options {
+            binary: Some(self.binary.clone()),
+            ..options(data)
+        }
+    }
+}
+
+/// Has boto3 `write` or `read` what came with format level 6, if data of `format_level` has that.
+async fn features(store: &Standalone, format_level: u32, verb: &'static str) -> anyhow::Result<()> {
+    if format_level < FEATURES_LEVEL {
+        return Ok(());
+    }
+    let Some(python) = Client::of("the features in released data", "python", store)? else {
+        return Ok(());
+    };
+    let python = python.with("ULLAGE_BIN", &binary()?.to_string_lossy()).with(
+        "ULLAGE_ADMIN_ENDPOINT",
+        &format!("http://{}", store.admin_address()),
+    );
+    let program = repository().join("integration/tests/clients/features/released.py");
+    let work = tempfile::tempdir()?;
+    let run = move || python.run(work.path(), &[&program.to_string_lossy(), verb]);
+    let printed = tokio::task::spawn_blocking(run).await??;
+    ensure!(printed.trim() == "all well", "{printed}");
+    Ok(())
 }
 
 fn content(key: &str, length: u64) -> Content {
@@ -230,7 +284,7 @@ async fn agree(store: &Standalone) -> anyhow::Result<()> {
     .await
 }
 
-async fn open(release: &Path) -> anyhow::Result<()> {
+async fn open(release: &Path, released: Option<&Released>) -> anyhow::Result<()> {
     let golden = std::fs::read(release.join("inventory.json")).context("read what must be found")?;
     let golden: Golden = serde_json::from_slice(&golden)?;
     let directory = tempfile::tempdir()?;
@@ -243,15 +297,12 @@ async fn open(release: &Path) -> anyhow::Result<()> {
     golden
         .inventory
         .expect(&Inventory::take(&store, users).await?, "at the first start")?;
+    features(&store, golden.format_level, "read").await?;
     finish_uploads(&store.s3()?, &golden).await?;
     let mut now = work(&store, &golden).await?;
     store.stop().await?;
-    let released = std::env::var_os("ULLAGE_RELEASED_BIN").map(|binary| Options {
-        binary: Some(binary.into()),
-        ..options(&data)
-    });
-    if let Some(released) = &released {
-        now = go_back(released, &golden, &now).await?;
+    if let Some(released) = released.filter(|it| it.format_level >= golden.format_level) {
+        now = go_back(&released.options(&data), &golden, &now).await?;
     }
     store.restart().await?;
     now.expect(&Inventory::take(&store, users).await?, "after a restart")?;
@@ -269,9 +320,9 @@ async fn open(release: &Path) -> anyhow::Result<()> {
     now.expect(&Inventory::take(&store, users).await?, "at the new format level")?;
     let now = work(&store, &golden).await?;
     store.kill()?;
-    if let Some(released) = released {
+    if let Some(released) = released.filter(|it| it.format_level < finalized.format_level) {
         // Which harms nothing.
-        let refused = Standalone::start(released).await.err();
+        let refused = Standalone::start(released.options(&data)).await.err();
         let refused = refused.context("the release before opened data of a later format level")?;
         ensure!(format!("{refused:#}").contains("format level"), "{refused:#}");
     }
@@ -281,14 +332,16 @@ async fn open(release: &Path) -> anyhow::Result<()> {
         "after a crash at the new format level",
     )?;
     agree(&store).await?;
+    features(&store, golden.format_level, "read").await?;
     now.expect(&Inventory::take(&store, users).await?, "at the end")
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_of_every_release_opens_whole() -> anyhow::Result<()> {
+    let released = Released::from_environment().await?;
     // Side by side: each waits most of its time for its killed session to end.
     let opened = releases()?.into_iter().map(async |release| {
-        open(&release)
+        open(&release, released.as_ref())
             .await
             .with_context(|| format!("{}", release.display()))
     });

@@ -11,9 +11,10 @@ use ullage_integration::http1::Body;
 use ullage_integration::layout;
 use ullage_integration::s3::{Request, Response, S3, content_md5};
 use ullage_integration::standalone::Standalone;
+use ullage_model::namespace::FEATURES_LEVEL;
 
 use super::inventory::{Inventory, User};
-use super::{Golden, Repeated, Upgrade, content, options};
+use super::{Golden, Repeated, Upgrade, content, features, options};
 
 /// Where the data and what must be found in it are written: a directory that the script makes.
 const OUT: &str = "ULLAGE_TEST_GOLDEN_OUT";
@@ -407,6 +408,19 @@ fn policy(end: &str) -> String {
     )
 }
 
+/// Leaves the new key alone in the file.
+async fn restart_and_rotate_kek(store: &mut Standalone) -> anyhow::Result<()> {
+    let file = layout::kek(store.data());
+    let (old, new) = (
+        std::fs::read_to_string(&file)?,
+        hex::encode(rand::random::<[u8; 32]>()),
+    );
+    std::fs::write(&file, format!("{old}\n{new}"))?;
+    store.restart().await?;
+    Admin::of(store)?.run(&["kek", "rotate"])?;
+    Ok(std::fs::write(&file, new)?)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "makes data of a release: integration/scripts/golden-data.sh runs it"]
 async fn make() -> anyhow::Result<()> {
@@ -425,8 +439,15 @@ async fn make() -> anyhow::Result<()> {
     maker.versions().await?;
     maker.settings().await?;
     maker.snapshot(&data).await?;
+    // The release before the command knows level 1 only.
+    let format_level = Upgrade::ask(&maker.admin, "status").map_or(1, |upgrade| upgrade.format_level);
+    features(&store, format_level, "write").await?;
     store.stop().await?;
-    store.restart().await?;
+    if format_level >= FEATURES_LEVEL {
+        restart_and_rotate_kek(&mut store).await?;
+    } else {
+        store.restart().await?;
+    }
     // Connections to the process that has ended are of no use.
     maker.s3 = store.s3()?;
     maker.classes().await?;
@@ -434,8 +455,6 @@ async fn make() -> anyhow::Result<()> {
     maker.open_uploads().await?;
     maker.s3.create_bucket("doomed").await?;
     let inventory = Inventory::take(&store, &users).await?;
-    // The release before the command knows level 1 only.
-    let format_level = Upgrade::ask(&maker.admin, "status").map_or(1, |upgrade| upgrade.format_level);
     ensure!(maker.admin.status()?.leases > 0, "no lease is open");
     maker.doomed().await?;
     store.kill()?;
