@@ -23,8 +23,8 @@ CLUSTER_TESTS := $(addprefix --test ,$(call test_names,integration))
 SCRIPTS := integration/scripts
 TOOLS := $(CURDIR)/target/test-tools
 LINT_TOOLS := $(CURDIR)/target/lint-tools
-# The release that processes of today must work beside (docs/formats.md names the first commit of each).
-RELEASED := 41c315c
+# The release that processes of today must work beside (integration/tests/released has a folder named for the commit of each).
+RELEASED := 2c82f47
 
 # Kernels for arm64 have pages of 4 to 64 KiB; an allocator built for the largest runs on all of them.
 ifeq ($(shell uname -m),aarch64)

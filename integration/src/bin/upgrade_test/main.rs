@@ -1,4 +1,4 @@
-//! `make test-upgrade`: a cluster of the first released version is upgraded while it is used, goes back, is upgraded again,
+//! `make test-upgrade`: a cluster of any released version is upgraded while it is used, goes back, is upgraded again,
 //! and then for good. Its processes are exchanged one by one, so that those of both releases work together in many
 //! ways. `ULLAGE_RELEASED_BIN` is the released binary, `ULLAGE_BIN` or the one beside this program that of today.
 
@@ -19,6 +19,7 @@ use ullage_integration::history::History;
 use ullage_integration::process::visit_files;
 use ullage_integration::seed::{announce, generator};
 use ullage_integration::{metrics, settle, validate};
+use ullage_model::codec::FORMAT_LEVEL;
 
 /// The variable that names the binary of the release before.
 const RELEASED_VARIABLE: &str = "ULLAGE_RELEASED_BIN";
@@ -31,7 +32,7 @@ const COMPARED_WITHIN: Duration = Duration::from_secs(15);
 /// What openraft logs as an error when a message arrives while its node is being stopped. A node whose Raft
 /// stopped by itself is found by its silence.
 const LOGGED_WHEN_STOPPED: &str = "failed to send RaftMsg to RaftCore: raft stopped";
-/// The first release's format level.
+/// The format level of the first release, which cannot be asked for it.
 const FIRST_LEVEL: u32 = 1;
 
 fn main() -> anyhow::Result<()> {
@@ -61,6 +62,8 @@ async fn run() -> anyhow::Result<()> {
         passes: 0,
         history: History::default(),
     };
+    let level = upgrade.released_level().await?;
+    println!("the release is at format level {level}, today's at {FORMAT_LEVEL}");
     let mut orders = vec![Order::GatewaysFirst, Order::GatewaysLast, Order::Mixed];
     orders.shuffle(&mut generator(seed, 0));
     let passes = [
@@ -72,8 +75,10 @@ async fn run() -> anyhow::Result<()> {
         println!("to {name} release, {order:?}");
         upgrade.pass(binary, order).await?;
     }
-    upgrade.finalize().await?;
-    upgrade.check_no_way_back(&released).await?;
+    upgrade.finalize(level).await?;
+    if level < FORMAT_LEVEL {
+        upgrade.check_no_way_back(&released).await?;
+    }
     upgrade.check_logs()
 }
 
@@ -192,24 +197,35 @@ impl Upgrade {
         serde_json::from_str(&answer).with_context(|| format!("read {answer}"))
     }
 
-    /// Raises the format level while clients work.
-    async fn finalize(&mut self) -> anyhow::Result<()> {
+    /// The level that the new cluster of the release goes to by itself.
+    async fn released_level(&self) -> anyhow::Result<u32> {
+        if let Err(error) = self.levels("status") {
+            println!("taken for the first release: {error:#}");
+            return Ok(FIRST_LEVEL);
+        }
+        settle::until(ready_deadline(), async || {
+            let levels = self.levels("status")?;
+            ensure!(levels.format_level > FIRST_LEVEL, "not risen yet: {levels:?}");
+            Ok(levels.format_level)
+        })
+        .await
+    }
+
+    /// Raises the format level, which must still be the release's, while clients work.
+    async fn finalize(&mut self, released_level: u32) -> anyhow::Result<()> {
         self.passes += 1;
         let mut clients = Clients::start(&self.cluster, self.seed, self.passes);
         clients.go_on(THINGS_BETWEEN).await?;
         settle::until(ready_deadline(), async || {
             let levels = self.levels("status")?;
-            let known = levels.format_level == FIRST_LEVEL && levels.known_by_all > FIRST_LEVEL;
+            let known = levels.format_level == released_level && levels.known_by_all == FORMAT_LEVEL;
             ensure!(known, "not every node has told what it knows: {levels:?}");
             Ok(())
         })
         .await?;
         let levels = self.levels("finalize")?;
         println!("finalized: {levels:?}");
-        ensure!(
-            levels.format_level > FIRST_LEVEL && levels.known_by_all == levels.format_level,
-            "not raised: {levels:?}"
-        );
+        ensure!(levels.format_level == FORMAT_LEVEL, "not raised: {levels:?}");
         clients.go_on(THINGS_BETWEEN).await?;
         self.check(clients).await
     }
