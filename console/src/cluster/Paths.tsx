@@ -65,5 +65,5 @@ export function PathFacts({ path }: { path?: Path }) {
 
 function routeInWords({ discarded, direct }: Path): string {
   if (discarded) return `Avoided for writes: ${discarded}`;
-  return direct ? "Direct" : "By way of other vendors";
+  return direct ? "Direct only: relaying was slow or failed" : "Direct or relayed";
 }

@@ -67,7 +67,7 @@ export function ConditionBadge({ vendor }: { vendor: Vendor }) {
 }
 
 export function Place({ vendor: { region, zone } }: { vendor: Vendor }) {
-  if (!region && !zone) return <span class="muted">Not set</span>;
+  if (!region && !zone) return <span class="muted">No region or zone</span>;
   return (
     <>
       <Name value={region || "–"} /> / <Name value={zone || "–"} />

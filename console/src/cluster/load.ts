@@ -7,6 +7,8 @@ import { compareNames } from "./vendor";
 
 /** Vendors report once a second; asking much more often would show nothing new. */
 export const REFRESH_MS = 2000;
+/** A what-if has the leader weigh thousands of copies. */
+const WHAT_IF_REFRESH_MS = 15_000;
 
 export interface Cluster {
   status: Status;
@@ -27,6 +29,7 @@ export function useWhatIf(leaving: Vendor[]): Resource<WhatIf | null> {
   return useLoad(
     async (signal) => (without ? admin<WhatIf>("GET", "fat/what-if", { query: { without }, signal }) : null),
     [without],
+    { everyMs: without ? WHAT_IF_REFRESH_MS : undefined },
   );
 }
 

@@ -65,7 +65,10 @@ function OfObject({ why }: { why: Why }) {
         columns={[
           { title: "Vendor", cell: (it) => <VendorLink vendor={it} /> },
           { title: "Chunks", kind: "number", cell: (it) => formatCount(it.copies) },
-          { title: "Why", cell: (it) => it.why.map((reason) => <p key={reason}>{visibleName(reason)}</p>) },
+          {
+            title: "Why",
+            cell: (it) => it.why.map((reason, line) => <p key={line}>{visibleName(reason)}</p>),
+          },
         ]}
       />
       {why.others.length > 0 && <p class="muted">{visibleName(why.others.join("; "))}</p>}

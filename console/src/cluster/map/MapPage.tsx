@@ -69,7 +69,7 @@ function ClusterMap({ cluster, name }: { cluster: Cluster; name?: ObjectName }) 
       {name && <ObjectCard name={name} followed={followed} onClose={closeObject} />}
       <div class="map-layout">
         <Views cluster={cluster} overlay={overlay} arrows={arrows} selected={selected} />
-        <div class="stack">
+        <div class="stack map-side">
           {leaving.length > 0 && (
             <WhatIfPanel leaving={leaving} whatIf={whatIf} onClose={() => suppose([])} />
           )}
@@ -87,13 +87,13 @@ function ClusterMap({ cluster, name }: { cluster: Cluster; name?: ObjectName }) 
             <p class="hint">Select a vendor to see its path, and what would move if it left.</p>
           )}
         </div>
+        {name && followed.placement && (
+          <div class="stack">
+            <WhyCard name={name} followed={followed} />
+            <HistoryCard followed={followed} />
+          </div>
+        )}
       </div>
-      {name && followed.placement && (
-        <>
-          <WhyCard name={name} followed={followed} />
-          <HistoryCard followed={followed} />
-        </>
-      )}
     </>
   );
 }

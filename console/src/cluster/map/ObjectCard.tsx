@@ -1,7 +1,7 @@
 // The object that is lit up on the map, and the choice of one of its chunks.
 
+import { folderHref, objectHref } from "../../buckets/paths";
 import { formatBytes, formatCount, formatDate, plural } from "../../format";
-import { href } from "../../router";
 import { Button, Card, Loaded, Name, Notice } from "../../ui";
 import type { ObjectName } from "../types";
 import { cellOf, type Placement } from "./placement";
@@ -57,15 +57,17 @@ export function ObjectCard({
   );
 }
 
-/** The bucket's name leads to the object's folder. */
-export function ObjectTitle({ name: { bucket, key } }: { name: ObjectName }) {
-  const prefix = key.slice(0, key.lastIndexOf("/") + 1) || undefined;
+/** With links to the bucket's page and the object's. */
+export function ObjectTitle({ name: { bucket, key, version } }: { name: ObjectName }) {
   return (
     <>
-      <a href={href(["buckets", bucket], { prefix })}>
+      <a href={folderHref(bucket)}>
         <Name value={bucket} />
       </a>{" "}
-      / <Name value={key} />
+      /{" "}
+      <a href={objectHref(bucket, key, version)}>
+        <Name value={key} />
+      </a>
     </>
   );
 }
@@ -107,6 +109,7 @@ function Chunks({
               <strong>{formatCount(placement.counts[mark])}</strong> {meaning}
             </li>
           ))}
+          {count > placement.cells.length && <li>Each cell shows the worst of its chunks.</li>}
         </ul>
         <div class="row hint">
           {chosen ?? "Pick a chunk in the strip to follow it alone."}

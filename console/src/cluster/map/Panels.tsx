@@ -76,7 +76,7 @@ export function WhatIfPanel(props: {
             `If ${plural(props.leaving.length, "vendor")} leave`
           )
         }
-        description="For all objects. Nothing is changed."
+        description="A forecast, for all objects."
         actions={<Button kind="quiet" small icon="close" label="Close the what-if" onClick={props.onClose} />}
       >
         <Loaded resource={props.whatIf}>{(whatIf) => whatIf && <Outcome whatIf={whatIf} />}</Loaded>

@@ -1,7 +1,7 @@
 // One vendor on the map.
 
 import type { Id } from "../../api/http";
-import { formatBytes, formatCount, plural } from "../../format";
+import { formatBytes, plural } from "../../format";
 import { Badge, Icon, Name, visibleName } from "../../ui";
 import { Cask, roomInWords } from "../Room";
 import type { Vendor } from "../types";
@@ -97,9 +97,9 @@ export function overlayInWords(vendor: Vendor, overlay: Overlay): string[] {
   const gain = overlay.gains.get(vendor.vendor);
   const words = [];
   if (holding) words.push(overlay.chunk ? "Holds this chunk" : `Holds ${plural(holding.copies, "chunk")}`);
-  if (holding?.unreadable) words.push(`${formatCount(holding.unreadable)} unreadable here`);
+  if (holding?.unreadable) words.push(`${plural(holding.unreadable, "copy", "copies")} unreadable here`);
   if (isSending(vendor)) words.push(sendingInWords(vendor));
-  if (overlay.leaving.includes(vendor)) words.push("Supposed to leave");
+  if (overlay.leaving.includes(vendor)) words.push("Leaves in this what-if");
   if (gain) words.push(`Would take ${formatBytes(gain)}`);
   return words;
 }
@@ -108,8 +108,10 @@ function holdingOf({ vendor }: Vendor, { holdings, chunk }: Overlay): Holding | 
   return !chunk || chunk.holders.includes(vendor) ? holdings?.get(vendor) : undefined;
 }
 
-function sendingInWords({ upkeep }: Vendor): string {
-  return upkeep?.bytes_per_second ? `Sends ${formatSpeed(upkeep.bytes_per_second)}` : "Sends copies";
+function sendingInWords({ upkeep, plan }: Vendor): string {
+  // A drained vendor's rate includes what others send in its place.
+  const verb = plan === "drain" ? "Sheds" : "Sends";
+  return upkeep?.bytes_per_second ? `${verb} ${formatSpeed(upkeep.bytes_per_second)}` : "Sends copies";
 }
 
 /** On a compact map Tab stops once in each zone; these keys reach every vendor. */

@@ -11,6 +11,7 @@ import { placementOf } from "./placement";
 
 /** Each look walks all chunks, so long objects are looked at less often: 10,000 chunks every 20 s. */
 const CHUNKS_PER_REFRESH = 1000;
+const RETRY_MS = 30_000;
 
 export type FollowedObject = ReturnType<typeof useObject>;
 
@@ -56,13 +57,21 @@ export function useObject(name: ObjectName | undefined, vendors: Vendor[]) {
   return { resource: { ...resource, data: object }, placement, index, chunk, choose, history, episodes };
 }
 
-/** For what is dear to ask and changes only when copies do. */
-export function useReloadOnChange({ reload }: Resource<unknown>, fingerprint: string | undefined): void {
+/** For what is dear to ask and changes only when copies do. After a failure it is asked again by itself. */
+export function useReloadOnChange(
+  { reload, error }: Resource<unknown>,
+  fingerprint: string | undefined,
+): void {
   const seen = useRef(fingerprint);
   useEffect(() => {
     if (seen.current && seen.current !== fingerprint) reload();
     seen.current = fingerprint;
   }, [fingerprint, reload]);
+  useEffect(() => {
+    if (!error) return;
+    const timer = setInterval(() => document.hidden || reload(), RETRY_MS);
+    return () => clearInterval(timer);
+  }, [error, reload]);
 }
 
 async function loadObject(name: ObjectName, signal: AbortSignal) {

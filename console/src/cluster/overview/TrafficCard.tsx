@@ -33,7 +33,7 @@ export function TrafficCard() {
         {() => (
           <div class="charts">
             <Chart title="Requests" points={points} field="requests" format={formatRate} />
-            <Chart title="Errors" points={points} field="errors" format={formatRate} />
+            <Chart title="Server errors" points={points} field="errors" format={formatRate} />
             <Chart title="Received" points={points} field="received_bytes" format={formatSpeed} />
             <Chart title="Sent" points={points} field="sent_bytes" format={formatSpeed} />
           </div>

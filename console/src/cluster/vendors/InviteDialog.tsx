@@ -3,6 +3,7 @@
 import { useRef, useState } from "preact/hooks";
 import { admin } from "../../api/client";
 import { formatDuration } from "../../format";
+import { useLoad } from "../../hooks";
 import {
   Button,
   CopyBlock,
@@ -14,7 +15,7 @@ import {
   SelectField,
   TextField,
 } from "../../ui";
-import type { Vendor } from "../types";
+import type { MetadataNode, Vendor } from "../types";
 import { VendorLink } from "../VendorTable";
 import { joinCommand, type NewVendor } from "./joinCommand";
 
@@ -46,7 +47,21 @@ interface Token {
 
 type Invitation = Token & { name: string; command: string };
 
-export function InviteDialog({ vendors, onClose }: Props) {
+export function InviteDialog(props: Props) {
+  const nodes = useLoad((signal) => admin<{ members: MetadataNode[] }>("GET", "metad", { signal }), []);
+  // The one metadata node of a standalone store has no address that a vendor could call.
+  if (!nodes.data || nodes.data.members.some((it) => it.address)) return <InviteForm {...props} />;
+  return (
+    <Dialog title="Invite a vendor" onClose={props.onClose}>
+      <Notice>
+        This is a standalone store: it has the vendors that it was started with. Other servers can join only a
+        cluster.
+      </Notice>
+    </Dialog>
+  );
+}
+
+function InviteForm({ vendors, onClose }: Props) {
   const [vendor, setVendor] = useState(BLANK);
   const [life, setLife] = useState("24h");
   const made = useRef<Invitation>();

@@ -16,7 +16,8 @@ export function joinCommand(vendor: NewVendor): (token: string) => string {
   if (!vendor.name.trim()) throw new Error("Give the vendor a name.");
   if (/[,;]/.test(device))
     throw new Error("The folder for copies cannot have a comma or semicolon in its path.");
-  const tokenFile = `${data}/join-token`;
+  // Beside the folder: a new agent refuses one that has files.
+  const tokenFile = `${data}.join-token`;
   const flags = Object.entries({
     name: vendor.name.trim(),
     ...addresses(vendor.address.trim()),
