@@ -1,0 +1,152 @@
+// What the cluster's pages compute, in the cases that a small live cluster does not bring about.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { episodesOf, RECENT_S, recentArrows } from "../src/cluster/map/history";
+import { CELLS_MAX, placementOf } from "../src/cluster/map/placement";
+import { findingsOf, verdictOf } from "../src/cluster/overview/findings";
+import { NO_RATES, withAnswer } from "../src/cluster/overview/rates";
+import { timeLeftMs } from "../src/cluster/progress";
+import type { Chunk, Status, Vendor, VendorUpkeep } from "../src/cluster/types";
+import { joinCommand, type NewVendor } from "../src/cluster/vendors/joinCommand";
+
+const ROOM = { used: 10, leased: 0, reserved: 0, erasing: 0, free: 90, capacity: 100 };
+const CHUNKS = { full: 5, degraded: 0, last: 0, lost: 0, moving: 0 };
+const STATUS: Status = { healthy: true, room: ROOM, chunks: CHUNKS, last_backup: "1970-01-01T00:00:00Z" };
+const OAK: Vendor = {
+  vendor: 1,
+  name: "oak",
+  state: "alive",
+  plan: "stay",
+  version: "",
+  address: "",
+  owner: "",
+  region: "",
+  zone: "",
+  rack: "",
+  price: 0,
+  room: ROOM,
+  devices: [],
+};
+
+test("one unreadable chunk among 10,000 shows in the strip", () => {
+  const chunks = Array.from(
+    { length: 10_000 },
+    (_, n): Chunk => ({
+      chunk: `1.${n}`,
+      offset: n,
+      length: 1,
+      copies: [
+        { vendor: 1, state: n === 5001 ? "bad" : "good" },
+        { vendor: 2, state: "good" },
+        { vendor: 3, state: "erasing" },
+      ],
+    }),
+  );
+  const { cells, counts, holdings } = placementOf(chunks, 2, new Set([1, 3]));
+  assert.deepEqual([cells.length, cells.indexOf("unreadable")], [CELLS_MAX, CELLS_MAX / 2]);
+  assert.deepEqual([counts.short, counts.unreadable], [9999, 1]);
+  assert.deepEqual(
+    [1, 2, 3].map((id) => holdings.get(id)?.unreadable),
+    [1, 10_000, undefined],
+  );
+});
+
+test("like events are one line, and their arrow goes when they are old", () => {
+  const event = { chunk: "1.1", ago_s: 10, event: "copied", from: "oak", to: "elm", reason: "drain" };
+  const episodes = episodesOf(
+    ["00:01", "00:02", "01:00"].map((time) => ({ ...event, at: `2026-01-01T00:${time}Z` })),
+  );
+  assert.deepEqual(
+    episodes.map((it) => it.chunks),
+    [1, 2],
+  );
+  const vendors = [OAK, { ...OAK, vendor: 2, name: "elm" }];
+  assert.deepEqual(recentArrows(episodes, 0, vendors), [{ from: 1, to: 2 }]);
+  assert.deepEqual(recentArrows(episodes, RECENT_S, vendors), []);
+});
+
+test("rates add up gateways, and make nothing of a restart or a pause", () => {
+  let rates = NO_RATES;
+  const answer = (gateway: string, at: number, uptime_ms: number, requests: number) => {
+    rates = withAnswer(
+      rates,
+      { gateway, uptime_ms, requests, errors: 0, received_bytes: 0, sent_bytes: 0 },
+      at,
+    );
+    return rates.points.map((it) => it.requests);
+  };
+  assert.deepEqual(answer("a", 0, 5000, 100), []);
+  assert.deepEqual(answer("b", 1000, 9000, 7000), []);
+  assert.deepEqual(answer("a", 2000, 7000, 120), [10]);
+  assert.deepEqual(answer("b", 3000, 11_000, 7010), [10, 15]);
+  assert.deepEqual(answer("a", 4000, 500, 1), [10, 15]);
+  assert.deepEqual(answer("a", 64_000, 60_500, 900), []);
+});
+
+test("the time left counts a drain's bytes once, and is not told while chunks wait", () => {
+  const sender: VendorUpkeep = {
+    vendor: 1,
+    plan: "stay",
+    bytes_per_second: 50,
+    in_flight: 1,
+    time_left: null,
+    strain: null,
+    scrubbed_ago_s: null,
+    note: "",
+  };
+  const status: Status = {
+    ...STATUS,
+    chunks: { ...CHUNKS, moving: 30 },
+    moves: [{ reason: "drain", copies: 4, bytes: 800, failed: 0, in_flight: 2 }],
+    vendors: [sender, { ...sender, vendor: 2, plan: "drain", bytes_per_second: 100 }],
+  };
+  assert.equal(timeLeftMs(status), 60_000);
+  assert.equal(timeLeftMs({ ...status, waiting: [{ reason: "no room", chunks: 1 }] }), undefined);
+  assert.equal(timeLeftMs({ ...status, vendors: [] }), undefined);
+});
+
+test("the verdict is healthy only if nothing needs an operator", () => {
+  const verdict = (changes: Partial<Status>, vendors = [OAK], now = 0) => {
+    const status = { ...STATUS, ...changes };
+    return verdictOf(status, findingsOf(status, vendors, [], now)).title;
+  };
+  assert.equal(verdict({}), "Healthy");
+  assert.equal(verdict({ healthy: undefined }), "State unknown");
+  assert.equal(verdict({ healthy: false, checking: true }), "Checking copies");
+  assert.equal(verdict({ room: { ...ROOM, free: 14 } }), "Needs attention");
+  assert.equal(verdict({ outbox: { failing: ["hook"], full: [] } }), "Needs attention");
+  assert.equal(verdict({}, []), "Needs attention");
+  assert.equal(verdict({}, [{ ...OAK, state: "dead", plan: "given up" }]), "Needs attention");
+  assert.equal(verdict({}, [OAK], 27 * 3_600_000), "Needs attention");
+});
+
+test("removing a silent vendor is not advised while chunks are unreadable", () => {
+  const advice = (lost: number) =>
+    findingsOf({ ...STATUS, chunks: { ...CHUNKS, lost } }, [{ ...OAK, state: "dead" }], [], 0)
+      .map((it) => it.advice)
+      .join();
+  assert.match(advice(0), /remove it/);
+  assert.doesNotMatch(advice(1), /remove it/);
+});
+
+test("the command to join takes addresses as people write them, and refuses what cannot work", () => {
+  const command = (changes: Partial<NewVendor>) =>
+    joinCommand({
+      name: "oak",
+      address: "oak",
+      region: "",
+      zone: "",
+      data: "/a",
+      device: "/b",
+      capacity: "",
+      ...changes,
+    })("token");
+  assert.doesNotMatch(command({}), /--listen|--zone|capacity/);
+  assert.match(command({ address: " https://oak.example/ " }), /--advertise=oak\.example:9320 /);
+  assert.match(command({ address: "fd00::5" }), /--advertise='\[fd00::5\]:9320'.*--listen='\[::\]:9320'/s);
+  assert.throws(() => command({ address: "oak:70000" }), /not an address/);
+  assert.throws(() => command({ device: "~/disk" }), /full path/);
+  assert.throws(() => command({ device: "/a,b" }), /comma/);
+  assert.throws(() => command({ capacity: "much" }), /not a size/);
+});

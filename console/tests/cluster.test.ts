@@ -1,0 +1,369 @@
+// The console on a cluster of real processes under a light load. The tests run in order, and wear the cluster down.
+//
+// On a busy machine any vendor may be stale for a moment, and the store rightly refuses some things then: so what it may
+// refuse is tried until it succeeds. Nobody is given up meanwhile, which takes ten minutes.
+
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { after, test } from "node:test";
+import type { Locator, Page } from "playwright-core";
+import type { FatObject, MetadataNode, Status, Vendor } from "../src/cluster/types";
+import { formatBytes } from "../src/format";
+import { admin, checkLooks, createUser, eventually, go, s3, startStore, visit } from "./harness";
+import { Cluster, startLoad } from "./harness/cluster";
+
+const MARKUP = `<img src=x onerror="alert(1)">`;
+const ZONE = `</h3><script>alert(2)</script>${"z".repeat(100)}`;
+const KEY = `2026/${MARKUP} a+b&c=%41#?酒.bin`;
+const OBJECT = `bucket=cellar&key=${encodeURIComponent(KEY)}`;
+const CHUNKS = 12;
+
+const cluster = await Cluster.start([
+  { name: "oak", region: "north", zone: "a" },
+  { name: MARKUP, region: "north", zone: "a" },
+  { name: "مخزن, \u202e酒", region: "__proto__", zone: ZONE },
+  { name: "elm", region: "", zone: "" },
+]);
+let stopLoad = async () => {};
+after(() => stopLoad().finally(() => cluster.stop()));
+await eventually(() =>
+  admin(cluster, "PUT", "classes/FINE", { copies: 2, least: 2, zones: 0, pieces: 1, chunk_bytes: "1MiB" }),
+);
+await eventually(() => s3(cluster, "PUT", "/cellar"));
+await eventually(() =>
+  s3(cluster, "PUT", `/cellar/${KEY.split("/").map(encodeURIComponent).join("/")}`, {
+    body: randomBytes(CHUNKS << 20),
+    headers: { "x-amz-storage-class": "FINE" },
+  }),
+);
+stopLoad = startLoad(cluster, "cellar");
+
+test("every page and each of its tabs opens without an error", () =>
+  visit(cluster, "#/overview", async (page) => {
+    const routes = new Set([
+      ...(await targets(page.locator("nav a"))),
+      "#/buckets/cellar",
+      `#/buckets/cellar/object?key=${encodeURIComponent(KEY)}`,
+    ]);
+    for (const route of routes) {
+      await eventually(async () => {
+        await go(page, "#/nowhere");
+        await heading(page, "Page not found").waitFor();
+        await go(page, route);
+        await page.locator("main:has(h1):not(:has(.loading))", { hasNotText: "Page not found" }).waitFor();
+        assert.deepEqual(await page.getByRole("alert").allInnerTexts(), [], route);
+      });
+      for (const tab of await targets(page.locator("main .tabs a"))) routes.add(tab);
+    }
+    assert.ok(routes.has("#/map?view=paths"));
+  }));
+
+test("the overview shows health, room, nodes and the traffic of the load", () =>
+  visit(cluster, "#/overview", async (page) => {
+    await heading(page, "Healthy").waitFor();
+    await eventually(async () => {
+      const { room } = await ask<Status>("status");
+      assert.ok((await card(page, "Room").innerText()).includes(`free of ${formatBytes(room.capacity)}`));
+    });
+    await eventually(async () =>
+      assert.equal(await card(page, "Metadata nodes").getByText("Answering").count(), 3),
+    );
+    for (const name of ["Requests", "Received", "Sent"])
+      await page
+        .getByRole("figure", { name })
+        .getByText(/Peak .*[1-9]/)
+        .waitFor();
+    await checkLooks(page, "overview");
+  }));
+
+test("an object lights up the vendors that the FAT names, and all names stay text", () =>
+  visit(cluster, "#/map", async (page) => {
+    const finder = page.getByLabel("Object to show");
+    await finder.fill("cellar/2026/");
+    assert.equal(await page.locator("option[value$='.bin']").getAttribute("value"), `cellar/${KEY}`);
+    await finder.fill(` s3://cellar/${KEY} `);
+    await finder.press("Enter");
+    await heading(page, `cellar / ${KEY}`).waitFor();
+    await checkLit(page);
+    await heading(page, `Zone ${ZONE}`).waitFor();
+    await page.getByRole("button", { name: "مخزن, [U+202E]酒: Healthy" }).waitFor();
+    await activate(page.getByRole("button", { name: MARKUP }));
+    await card(page, MARKUP).getByText("Round trip").waitFor();
+    await card(page, "Why the copies are there")
+      .getByText(/selected/)
+      .first()
+      .waitFor();
+    assert.equal(await page.locator("main :is(img, script)").count(), 0);
+    await checkLooks(page, "map");
+
+    await page.getByRole("slider", { name: "Chunk" }).press("End");
+    await page.getByText("Chunk 12 of 12: 1 MiB at offset 11 MiB").waitFor();
+    await card(page, "Why this chunk is there").getByText("The write").first().waitFor();
+    await activate(page.getByRole("link", { name: "Table" }));
+    await eventually(async () => {
+      const holders = (await chunks()).at(-1)?.copies.map((it) => `#/vendors/${it.vendor}`);
+      const rows = page.getByRole("row", { name: "Holds this chunk" });
+      assert.deepEqual((await targets(rows.getByRole("link"))).sort(), holders?.sort());
+    });
+    await activate(page.getByRole("link", { name: "Paths" }));
+    await page
+      .getByRole("table", { name: "Paths" })
+      .getByRole("row", { name: /oak.*\d m?s/ })
+      .waitFor();
+
+    await go(page, "#/map?bucket=cellar&key=missing");
+    await page.getByRole("alert").getByText('There is no object "missing"').waitFor();
+  }));
+
+test("a user who is not root learns how his own objects are kept, and nothing of others", async () => {
+  const user = await eventually(() => createUser(cluster, `guest-${Date.now()}`, "readwrite"));
+  await eventually(() => s3(user, "PUT", "/cellar/own", { body: randomBytes(100_000) }));
+  await visit(user, "#/map?bucket=cellar&key=own", async (page) => {
+    await page.getByText("In 1 chunk at vendors").waitFor();
+    await go(page, `#/map?${OBJECT}`);
+    await page.getByText("Not found among the objects that you stored").waitFor();
+  });
+});
+
+test("the map stays small with answers multiplied to 300 vendors and 10,000 chunks", () =>
+  visit(cluster, "#/nowhere", async (page) => {
+    const [model] = await vendors();
+    const many = Array.from({ length: 300 }, (_, n) => ({
+      ...model,
+      vendor: n + 1,
+      name: `store-${n}`,
+      state: n === 77 ? "dead" : "alive",
+      region: `region-${Math.floor(n / 100)}`,
+      zone: `${n % 3}`,
+    }));
+    const long = Array.from({ length: 10_000 }, (_, n) => ({
+      chunk: `1.${n}`,
+      offset: n * 2 ** 20,
+      length: 2 ** 20,
+      copies: [1, 101].map((first) => ({ vendor: first + (n % 100), state: "good" })),
+    }));
+    const object = await ask<FatObject>(`fat/object?${OBJECT}`);
+    await page.route(/v1\/vendors\?/, (route) => route.fulfill({ json: many }));
+    await page.route(/v1\/fat\/object\?/, (route) => route.fulfill({ json: { ...object, chunks: long } }));
+    await go(page, `#/map?${OBJECT}`);
+    await page.getByText("10,000 chunks at 200 vendors").waitFor();
+    await page.getByText("100 short of a copy").waitFor();
+    assert.equal(await page.locator(".tile").count(), 300);
+    assert.ok((await page.locator("main *").count()) < 3000);
+    await tile(page, { vendor: 1 }).press("ArrowRight");
+    await page.keyboard.press("Enter");
+    await card(page, "store-3").getByText("Holds 100 chunks").waitFor();
+    await page.getByLabel("Filter vendors").fill(" DEAD ");
+    await eventually(async () =>
+      assert.deepEqual(await page.locator(".tile strong").allInnerTexts(), ["store-77"]),
+    );
+  }));
+
+test("the command of an invitation, pasted into a shell, makes a vendor join", () =>
+  visit(cluster, "#/vendors", async (page) => {
+    const host = cluster.newHost();
+    const zone = `-it's "$(echo new)"`;
+    await activate(button(page, "Invite a vendor"));
+    const form = {
+      // Another vendor's number.
+      Name: " 1 ",
+      Address: host.listen,
+      Zone: zone,
+      "Folder for copies": `${cluster.folder}/new disk`,
+      "Room to offer": "1 GiB",
+      "Folder for its key and index": `${cluster.folder}/new data/`,
+    };
+    for (const [label, value] of Object.entries(form))
+      await page.getByLabel(label, { exact: true }).fill(value);
+    await submit(page, "Create invitation");
+    const command = await page.locator("dialog .copy-block code").innerText();
+    // Tests listen on loopback alone.
+    assert.match(command, /--listen=0\.0\.0\.0:19310 /);
+    await cluster.paste("1", command.replace("0.0.0.0:19310", host.listen), host["admin-listen"]);
+
+    await page.getByText("1 has joined").waitFor();
+    assert.equal((await vendors()).find((it) => it.name === "1")?.zone, zone);
+    await activate(button(page, "Done"));
+    await page.getByRole("row", { name: zone }).waitFor();
+
+    const answer = page.waitForResponse(/what-if/);
+    await go(page, "#/map?without=1");
+    const { search } = new URL((await answer).url());
+    const supposed = await ask<{ vendors: { vendor: number; refused: string }[] }>(`fat/what-if${search}`);
+    assert.equal(supposed.vendors.find((it) => it.refused === "it leaves")?.vendor, 1);
+  }));
+
+test("a what-if foretells a drain; drain and maintenance can be ended", async () => {
+  const vendor = await fullest();
+  const plan = async () => (await vendors()).find((it) => it.vendor === vendor.vendor)?.plan;
+  await visit(cluster, `#/map?${OBJECT}`, async (page) => {
+    await activate(tile(page, vendor));
+    await activate(button(page, "What if it leaves?"));
+    await page.getByText(/would be made at \d other vendor/).waitFor();
+    await page.locator(".tile", { hasText: "Would take" }).first().waitFor();
+    assert.equal(await plan(), "stay");
+
+    await go(page, `#/vendors/${vendor.vendor}`);
+    await activate(button(page, "Maintenance"));
+    await page.getByLabel("Duration").fill("30");
+    await activate(button(page, "Announce"));
+    await page.getByText("Give the duration a unit").waitFor();
+    await page.getByLabel("Duration").fill("30 min");
+    await submit(page, "Announce");
+    await page.getByText("Maintenance lasts until").waitFor();
+    assert.equal(await plan(), "maintenance");
+    await checkLooks(page, "vendor");
+    await submit(page, "End maintenance");
+    assert.equal(await plan(), "stay");
+
+    await activate(button(page, "Drain"));
+    await submit(page, "Start drain");
+    await go(page, `#/map?${OBJECT}`);
+    await tile(page, vendor).and(page.locator(":not(.lit)")).waitFor();
+    await card(page, "History")
+      .getByText(/Copied from .*\(drain\)/)
+      .first()
+      .waitFor();
+    await eventually(async () => assert.equal(held(await chunks(), vendor), 0));
+    await go(page, `#/vendors/${vendor.vendor}`);
+    await submit(page, "End drain");
+    assert.equal(await plan(), "stay");
+  });
+});
+
+test("a vendor dies while one watches; once it is removed, its copies are seen to be made again", () =>
+  visit(cluster, "#/overview", async (page) => {
+    await heading(page, "Healthy").waitFor();
+    const map = await page.context().newPage();
+    await map.goto(new URL(`#/map?${OBJECT}`, page.url()).href);
+    const victim = await fullest();
+    await cluster.kill(victim.name);
+    await heading(page, "At risk").waitFor();
+    await map.getByText(/\d+ short of a copy/).waitFor();
+    await tile(map, victim).filter({ hasText: "unreadable here" }).waitFor();
+
+    await activate(
+      page.getByRole("heading", { name: "Not answering" }).locator(`a[href="#/vendors/${victim.vendor}"]`),
+    );
+    await activate(button(page, "Remove"));
+    assert.ok(await button(page, "Remove for good").isDisabled());
+    await page.getByLabel("to confirm").fill(/^\w+$/.test(victim.name) ? victim.name : "remove");
+    await submit(page, "Remove for good");
+    await page.getByText("It was removed.").waitFor();
+    await go(page, "#/overview");
+
+    await map.getByText(`${CHUNKS} with all copies`).waitFor();
+    await card(map, "History")
+      .getByText(/Copied from .*\(repair\)/)
+      .first()
+      .waitFor();
+    await map.locator(".map-arrows > path").first().waitFor({ state: "attached" });
+    await checkLit(map);
+    await heading(page, "Healthy").waitFor();
+  }));
+
+test("the overview names a silent metadata node, and keeps no old verdict when the gateway is gone", () =>
+  visit(cluster, "#/overview", async (page) => {
+    await stopLoad();
+    const { members } = await ask<{ members: MetadataNode[] }>("metad");
+    const { address } = members.find((it) => !it.leads) ?? assert.fail("no node follows");
+    await cluster.kill(address);
+    await heading(page, `The metadata node at ${address} is silent`).waitFor();
+    await page.getByText("The store stops if one more fails.").first().waitFor();
+    await cluster.kill("gateway");
+    await heading(page, "No answer").waitFor();
+  }));
+
+test("a standalone store invites nobody, and offers to force a removal only after refusing it", async (t) => {
+  // Its one vendor has the only copy, so the removal is refused in whatever state that is.
+  const store = await startStore({ ULLAGE_VENDORS: "1", ULLAGE_COPIES: "1" });
+  t.after(store.stop);
+  await eventually(() => s3(store, "PUT", "/cellar"));
+  await eventually(() => s3(store, "PUT", "/cellar/note", { body: "short" }));
+  await eventually(() => s3(store, "PUT", "/cellar/photo", { body: randomBytes(100_000) }));
+  await visit(store, "#/map?bucket=cellar&key=note", async (page) => {
+    await page.getByText("No vendor has a part of it").waitFor();
+    await go(page, "#/vendors");
+    await activate(button(page, "Invite a vendor"));
+    await page.getByText("This is a standalone store").waitFor();
+    await go(page, "#/map?bucket=cellar&key=photo&view=table");
+    await activate(page.getByRole("row", { name: "Holds 1 chunk" }).getByRole("link").first());
+    await activate(button(page, "Remove"));
+    await page.getByLabel("to confirm").fill(await page.locator("h1").innerText());
+    assert.equal(await page.getByLabel("Force the removal").count(), 0);
+    await activate(button(page, "Remove for good"));
+    await page.getByRole("alert").getByText("force its removal").waitFor();
+    assert.equal(await page.getByLabel("Force the removal").isChecked(), false);
+  });
+});
+
+/** Waits until each tile says what the FAT says of its vendor. */
+function checkLit(page: Page): Promise<void> {
+  return eventually(async () => {
+    const all = await chunks();
+    assert.equal(all.length, CHUNKS);
+    for (const vendor of await vendors()) {
+      const [words = ""] = await tile(page, vendor).and(page.locator(".lit")).allTextContents();
+      assert.equal(Number(/Holds (\d+) chunk/.exec(words)?.[1] ?? 0), held(all, vendor), vendor.name);
+    }
+  });
+}
+
+/** By keyboard, once it is enabled: a live page may shift between a mouse button's way down and its way up. */
+function activate(control: Locator): Promise<void> {
+  return control.and(control.page().locator(":not(:disabled, [aria-disabled])")).press("Enter");
+}
+
+/** Presses a button until the store has done what it asks, and the button is gone. */
+async function submit(page: Page, name: string): Promise<void> {
+  await eventually(async () => {
+    const [answer] = await Promise.all([
+      page.waitForResponse((it) => it.request().method() === "POST"),
+      activate(button(page, name)),
+    ]);
+    assert.ok(answer.ok(), `${name}: ${answer.status()}`);
+  });
+  await button(page, name).waitFor({ state: "detached" });
+}
+
+/** The vendor with most chunks of the object. */
+async function fullest(): Promise<Vendor> {
+  const all = await chunks();
+  return (await vendors()).reduce((a, b) => (held(all, b) > held(all, a) ? b : a));
+}
+
+function held(all: FatObject["chunks"], { vendor }: Vendor): number {
+  return all.flatMap((it) => it.copies).filter((it) => it.vendor === vendor && it.state !== "erasing").length;
+}
+
+async function chunks(): Promise<FatObject["chunks"]> {
+  return (await ask<FatObject>(`fat/object?${OBJECT}`)).chunks;
+}
+
+async function vendors(): Promise<Vendor[]> {
+  return (await ask<Vendor[]>("vendors?device_paths=false")).filter((it) => it.state !== "revoked");
+}
+
+function ask<T>(path: string): Promise<T> {
+  return eventually(() => admin<T>(cluster, "GET", path));
+}
+
+function targets(links: Locator): Promise<string[]> {
+  return links.evaluateAll((all) => all.map((link) => link.getAttribute("href") ?? ""));
+}
+
+function tile(page: Page, { vendor }: Pick<Vendor, "vendor">): Locator {
+  return page.locator(`.tile[data-vendor="${vendor}"]`);
+}
+
+function card(page: Page, title: string): Locator {
+  return page.locator(".card", { has: heading(page, title) });
+}
+
+function heading(page: Page, name: string): Locator {
+  return page.getByRole("heading", { name, exact: true });
+}
+
+function button(page: Page, name: string): Locator {
+  return page.getByRole("button", { name, exact: true });
+}

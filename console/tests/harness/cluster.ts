@@ -1,0 +1,191 @@
+// A cluster of real processes, as in docs/examples/cluster: three metadata nodes, a gateway, and vendors.
+
+import assert from "node:assert/strict";
+import { type ChildProcess, execFileSync, spawn } from "node:child_process";
+import { randomBytes, randomInt } from "node:crypto";
+import { once } from "node:events";
+import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
+import { createServer, type Server } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { admin, s3, type Target } from "./client";
+import { BINARY } from "./store";
+import { eventually } from "./wait";
+
+// Metadata nodes must know each other's ports before they start. So each cluster takes a network 127.20.N.0/24 for
+// itself, by holding the guard port there, and uses fixed ports below those that the system hands out.
+const PORTS = { guard: 19309, service: 19310, admin: 19311 };
+const LOAD_PAUSE_MS = 250;
+
+/** Flags of `ullage vendor-agent`, and the size of its one device. */
+export type VendorPlan = { name: string; region: string; zone: string; capacity?: string };
+
+type Host = { listen: string; "admin-listen": string };
+
+interface Service {
+  child: ChildProcess;
+  closed: Promise<unknown>;
+  log: string;
+}
+
+export class Cluster implements Target {
+  readonly accessKey = "root";
+  readonly secretKey = randomBytes(20).toString("hex");
+  readonly folder = mkdtempSync(join(tmpdir(), "ullage-console-cluster-"));
+  adminUrl = "";
+  s3Url = "";
+  private readonly services = new Map<string, Service>();
+  private metad = "";
+  private hosts = 0;
+
+  /** Ready when every vendor is. The metadata nodes are named by their addresses. */
+  static async start(vendors: VendorPlan[]): Promise<Cluster> {
+    const cluster = new Cluster(await eventually(takeNetwork));
+    try {
+      await cluster.startCore();
+      await Promise.all(vendors.map((plan) => cluster.startVendor(plan)));
+      await eventually(async () => {
+        const status = await admin<{ healthy?: boolean; chunks?: object }>(cluster, "GET", "status");
+        assert.ok(status.healthy && status.chunks, JSON.stringify(status));
+      });
+      return cluster;
+    } catch (error) {
+      await cluster.stop();
+      throw error;
+    }
+  }
+
+  private constructor(private readonly network: { prefix: string; guard: Server }) {
+    process.once("exit", () => {
+      for (const { child } of this.services.values()) child.kill("SIGKILL");
+    });
+  }
+
+  /** Addresses for one more service, by the names of their flags. */
+  newHost(): Host {
+    const host = `${this.network.prefix}.${++this.hosts}`;
+    return { listen: `${host}:${PORTS.service}`, "admin-listen": `${host}:${PORTS.admin}` };
+  }
+
+  /** Runs shell commands, the last of which is `ullage` as a service. */
+  paste(name: string, commands: string, adminAddress: string): Promise<void> {
+    const script = `ullage() { exec "$0" "$@"; }\n${commands}`;
+    const env = { PATH: process.env.PATH, ULLAGE_ADMIN_LISTEN: adminAddress };
+    return this.awaitReady(name, spawn("sh", ["-c", script, BINARY], { env }), adminAddress);
+  }
+
+  async kill(name: string): Promise<void> {
+    const service = this.services.get(name) ?? assert.fail(`there is no service ${name}`);
+    service.child.kill("SIGKILL");
+    await service.closed;
+  }
+
+  /** Ends everything and removes the data. Fails if a service has logged an ERROR. */
+  async stop(): Promise<void> {
+    const errors = [...this.services.values()].flatMap(({ log }) => log.match(/^.*\bERROR\b.*$/gm) ?? []);
+    await Promise.all([...this.services.keys()].map((name) => this.kill(name)));
+    this.network.guard.close();
+    rmSync(this.folder, { recursive: true, force: true });
+    assert.deepEqual(errors, [], "the cluster logged errors");
+  }
+
+  private async startCore(): Promise<void> {
+    for (const key of ["secret", "kek", "join-key"])
+      execFileSync(BINARY, ["keygen", key], { cwd: this.folder, stdio: "pipe" });
+    const nodes = [this.newHost(), this.newHost(), this.newHost()];
+    this.metad = nodes.map((node) => node.listen).join();
+    const shared = {
+      peers: this.metad,
+      "cluster-secret-file": "secret",
+      "join-key-file": "join-key",
+      "vendors-heartbeat-ms": "300",
+      // A busy machine is not to look like a dead leader.
+      "raft-heartbeat-ms": "500",
+      "raft-election-min-ms": "5000",
+      "raft-election-max-ms": "8000",
+    };
+    await Promise.all(nodes.map((node) => this.run(node.listen, "metad", { ...node, ...shared })));
+    const gateway = this.newHost();
+    this.s3Url = `http://${gateway.listen}`;
+    this.adminUrl = `http://${gateway["admin-listen"]}`;
+    await this.run("gateway", "gateway", {
+      ...gateway,
+      metad: this.metad,
+      "cluster-secret-file": "secret",
+      "kek-file": "kek",
+      "root-access-key": this.accessKey,
+      "root-secret-key": this.secretKey,
+    });
+  }
+
+  private async startVendor({ capacity = "1GiB", ...plan }: VendorPlan): Promise<void> {
+    const host = this.newHost();
+    const disk = join(this.folder, `disk-${this.hosts}`);
+    mkdirSync(disk);
+    const device = `${disk},capacity=${capacity}`;
+    await this.run(plan.name, "vendor-agent", {
+      ...host,
+      ...plan,
+      device,
+      metad: this.metad,
+      "join-key-file": "join-key",
+    });
+  }
+
+  private async run(name: string, command: string, settings: Host & Record<string, string>): Promise<void> {
+    const data = join(this.folder, `data-${this.services.size}`);
+    const flags = Object.entries({ data, ...settings }).map(([flag, value]) => `--${flag}=${value}`);
+    const child = spawn(BINARY, [command, ...flags], { cwd: this.folder, env: {} });
+    await this.awaitReady(name, child, settings["admin-listen"]);
+  }
+
+  private async awaitReady(name: string, child: ChildProcess, adminAddress: string): Promise<void> {
+    const service = this.track(name, child);
+    await eventually(async () => {
+      if (service.child.exitCode !== null) return;
+      const answer = await fetch(`http://${adminAddress}/health/ready`);
+      assert.ok(answer.ok, `${name} is not ready: ${await answer.text()}\n${service.log}`);
+    });
+    assert.equal(service.child.exitCode, null, `${name} ended:\n${service.log}`);
+  }
+
+  private track(name: string, child: ChildProcess): Service {
+    const service = { child, closed: once(child, "close"), log: "" };
+    for (const stream of [child.stdout, child.stderr]) {
+      stream?.on("data", (text) => {
+        service.log += text;
+      });
+    }
+    this.services.set(name, service);
+    return service;
+  }
+}
+
+/**
+ * Writes objects into `bucket` and reads them back, a few a second, trying again as S3's clients do. The function that it
+ * gives ends that, and fails if a request never succeeded or an object came back changed.
+ */
+export function startLoad(target: Target, bucket: string): () => Promise<void> {
+  let isRunning = true;
+  const work = async () => {
+    for (let round = 0; isRunning; round++) {
+      const [path, body] = [`/${bucket}/load/${round % 8}`, randomBytes(16_384).toString("hex")];
+      await eventually(() => s3(target, "PUT", path, { body }));
+      assert.ok((await eventually(() => s3(target, "GET", path))) === body, `${path} came back changed`);
+      await sleep(LOAD_PAUSE_MS);
+    }
+  };
+  const outcome = work().catch((error: unknown) => error);
+  return async () => {
+    isRunning = false;
+    assert.ifError(await outcome);
+  };
+}
+
+async function takeNetwork(): Promise<{ prefix: string; guard: Server }> {
+  const prefix = `127.20.${randomInt(256)}`;
+  const guard = createServer().listen(PORTS.guard, `${prefix}.254`);
+  await once(guard, "listening");
+  return { prefix, guard };
+}
