@@ -4,16 +4,16 @@ import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import {
   attempt,
+  complete,
   configure,
   keysOf,
   makeBucket,
+  makeColdClass,
   openObject,
-  press,
-  sees,
-  submit,
   texts,
 } from "./buckets/steps";
 import { admin, checkLooks, s3, startStore, tryS3, visit } from "./harness";
+import { press, see } from "./harness/steps";
 
 const store = await startStore();
 after(store.stop);
@@ -28,45 +28,45 @@ test("versioning, object lock and quota are set, and an unfinished upload is abo
       ["Enable", "Enabled"],
     ] as const) {
       await press(page, `${verb} versioning`);
-      await submit(page, verb);
+      await complete(page, verb);
       assert.deepEqual(texts(await s3(store, "GET", "/vault?versioning"), "Status"), [status]);
     }
     await press(page, "Edit object lock");
     await page.getByLabel("Retention of new versions").selectOption("GOVERNANCE");
-    await submit(page, "Enable", { Period: "30", "to confirm": "vault" });
-    await sees(page, "locked for 30 days");
+    await complete(page, "Enable", { Period: "30", "to confirm": "vault" });
+    await see(page, "locked for 30 days");
     await press(page, "Edit object lock");
     await page.getByLabel("Unit").selectOption("Years");
-    await submit(page, "Save", { Period: "2" });
+    await complete(page, "Save", { Period: "2" });
     assert.deepEqual(texts(await s3(store, "GET", "/vault?object-lock"), "DefaultRetention"), [
       "<Mode>GOVERNANCE</Mode><Years>2</Years>",
     ]);
 
     await press(page, "Edit quota");
     await attempt(page, "Save", { "Size limit": "plenty" });
-    await sees(page, "is not a size");
-    await submit(page, "Save", { "Size limit": "210 MB" });
-    await sees(page, "of 200 MiB");
+    await see(page, "is not a size");
+    await complete(page, "Save", { "Size limit": "210 MB" });
+    await see(page, "of 200 MiB");
     await press(page, "Edit quota");
-    await submit(page, "Save", { "Object limit": "7" });
+    await complete(page, "Save", { "Object limit": "7" });
     const { quota_bytes, quota_objects } = await admin<Record<string, number>>(store, "GET", "buckets/vault");
     assert.deepEqual([quota_bytes, quota_objects], [210_000_000, 7]);
 
     await press(page, "Abort");
-    await submit(page, "Abort");
+    await complete(page, "Abort");
     assert.deepEqual(await keysOf(store, "vault", "uploads"), []);
 
     await s3(store, "PUT", "/vault/deed", { body: "deed" });
     await openObject(page, "vault", "deed");
-    await sees(page, "(governance)");
+    await see(page, "(governance)");
     await press(page, "Delete this version");
     await attempt(page, "Delete for good");
-    await sees(page, "0 versions deleted, 1 refused");
+    await see(page, "0 versions deleted, 1 refused");
   });
 });
 
 test("lifecycle rules keep what the form has no field for, and what others changed meanwhile", async () => {
-  await admin(store, "PUT", "classes/COLD", { copies: 1 });
+  await makeColdClass(store);
   await makeBucket(store, "aging");
   const minimum = "x-amz-transition-default-minimum-object-size";
   const put = (...rules: string[]) =>
@@ -89,10 +89,10 @@ test("lifecycle rules keep what the form has no field for, and what others chang
   await visit(store, "#/buckets/aging/settings", async (page) => {
     const row = (name: string) => page.getByRole("row", { name });
     await press(row("tagged"), "Edit lifecycle rule");
-    await sees(page.locator("dialog"), "Tagged kind=");
+    await see(page.locator("dialog"), "Tagged kind=");
     await checkLooks(page, "lifecycle");
     await put(older, tagged(tag, 30));
-    await submit(page, "Save", {
+    await complete(page, "Save", {
       "Keys that begin with": "tmp/",
       "Delete after": "60",
       "to confirm": "aging",
@@ -105,23 +105,23 @@ test("lifecycle rules keep what the form has no field for, and what others chang
 
     await press(page, "Add lifecycle rule");
     await press(page, "Move to another class");
-    await submit(page, "Save", {
+    await complete(page, "Save", {
       Name: "cool",
       "Move after": "10",
       "To class": "COLD",
       "Abort unfinished": "7",
     });
-    await sees(row("cool"), "Move to COLD after 10 days");
-    await sees(row("cool"), "Abort unfinished uploads after 7 days");
+    await see(row("cool"), "Move to COLD after 10 days");
+    await see(row("cool"), "Abort unfinished uploads after 7 days");
     await checkLooks(page, "settings");
 
     await press(row("tagged"), "Edit lifecycle rule");
     await put(tagged(tag, 90));
     await attempt(page, "Save", { "to confirm": "aging" });
-    await sees(page, "Somebody has changed this rule");
-    await submit(page, "Cancel");
+    await see(page, "Somebody has changed this rule");
+    await complete(page, "Cancel");
     await press(row("90 days"), "Remove lifecycle rule");
-    await submit(page, "Remove");
+    await complete(page, "Remove");
     assert.equal((await tryS3(store, "GET", "/aging?lifecycle")).status, 404);
   });
 });
@@ -140,9 +140,9 @@ test("CORS rules and the policy take effect", async () => {
     await press(page, "Edit CORS rule");
     await page.getByLabel("PUT").check();
     await checkLooks(page, "cors");
-    await submit(page, "Save", { Origins: " https://a.test/ \r\nhttps://b.test/" });
+    await complete(page, "Save", { Origins: " https://a.test/ \r\nhttps://b.test/" });
     await press(page, "Add CORS rule");
-    await submit(page, "Save", { Origins: "*", Seconds: "60" });
+    await complete(page, "Save", { Origins: "*", Seconds: "60" });
     const cors = await s3(store, "GET", "/site?cors");
     assert.deepEqual(
       ["ID", "AllowedOrigin", "MaxAgeSeconds"].map((name) => texts(cors, name)),
@@ -165,13 +165,13 @@ test("CORS rules and the policy take effect", async () => {
       });
     await press(page, "Add policy");
     await attempt(page, "Save", { "Policy document": policy("another") });
-    await sees(page, /^Mistake$/);
+    await see(page, /^Mistake$/);
     await page.getByRole("alert").waitFor();
-    await submit(page, "Save", { "Policy document": `\ufeff${policy("site")}\r\n` });
-    await sees(page, "This policy is public");
+    await complete(page, "Save", { "Policy document": `\ufeff${policy("site")}\r\n` });
+    await see(page, "This policy is public");
     assert.equal(await anonymous(), 200);
     await press(page, "Remove policy");
-    await submit(page, "Remove");
+    await complete(page, "Remove");
     assert.equal(await anonymous(), 403);
   });
 });

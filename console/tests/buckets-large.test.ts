@@ -6,19 +6,9 @@ import { once } from "node:events";
 import { appendFile } from "node:fs/promises";
 import { Agent, request } from "node:http";
 import { after, type TestContext, test } from "node:test";
-import {
-  choose,
-  configure,
-  file,
-  follow,
-  lists,
-  MIB,
-  makeBucket,
-  numbered,
-  press,
-  sees,
-} from "./buckets/steps";
+import { choose, configure, file, lists, MIB, makeBucket, numbered } from "./buckets/steps";
 import { admin, eventually, PATIENCE_MS, startStore, tryS3, visit } from "./harness";
+import { follow, press, see } from "./harness/steps";
 
 const UPLOAD_MIB = Number(process.env.ULLAGE_CONSOLE_UPLOAD_MIB ?? 1024);
 const FOLDER_KEYS = Number(process.env.ULLAGE_CONSOLE_FOLDER_KEYS ?? 100_000);
@@ -80,7 +70,7 @@ test(`a folder of ${FOLDER_KEYS} keys takes one request for each view`, async (t
     await page.getByLabel("Select all/").check();
     await timed(t, "the second look before deleting it", async () => {
       await press(page, "Delete");
-      await sees(
+      await see(
         page,
         FOLDER_KEYS > 5100 ? "More than 5,100 objects" : `${FOLDER_KEYS.toLocaleString("en")} objects`,
       );

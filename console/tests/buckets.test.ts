@@ -6,20 +6,18 @@ import { visitOverLine } from "./buckets/line";
 import {
   attempt,
   choose,
+  complete,
   download,
   file,
-  follow,
   keysOf,
   lists,
   MIB,
   makeBucket,
   numbered,
-  press,
   previews,
-  sees,
-  submit,
 } from "./buckets/steps";
 import { admin, checkLooks, createUser, eventually, go, s3, startStore, tryS3, visit } from "./harness";
+import { follow, press, see } from "./harness/steps";
 
 const store = await startStore();
 after(store.stop);
@@ -29,15 +27,15 @@ test("a bucket is created, listed with its usage, emptied and deleted", async ()
   await visit(store, "#/buckets", async (page) => {
     await press(page, "Create bucket");
     await attempt(page, "Create", { Name: "My Photos" });
-    await sees(page.getByRole("alert"), "lowercase");
+    await see(page.getByRole("alert"), "lowercase");
     await attempt(page, "Create", { Name: "backups" });
-    await sees(page, "There is a bucket “backups” already");
+    await see(page, "There is a bucket “backups” already");
     await page.getByLabel("Keep versions").check();
-    await submit(page, "Create", { Name: " photos " });
-    await sees(page, "This bucket is empty");
+    await complete(page, "Create", { Name: " photos " });
+    await see(page, "This bucket is empty");
     await press(page, "New folder");
-    await submit(page, "Create", { Name: "2026" });
-    await sees(page, "This folder is empty");
+    await complete(page, "Create", { Name: "2026" });
+    await see(page, "This folder is empty");
 
     await s3(store, "PUT", "/photos/one", { body: Buffer.alloc(2048) });
     await admin(store, "PUT", "buckets/photos/quota", { bytes: 8192 });
@@ -52,13 +50,13 @@ test("a bucket is created, listed with its usage, emptied and deleted", async ()
     await follow(page, "Settings");
     await press(page, "Delete bucket");
     await attempt(page, "Delete", { "to confirm": "photos" });
-    await sees(page, "Empty it first");
-    await submit(page, "Cancel");
+    await see(page, "Empty it first");
+    await complete(page, "Cancel");
     await press(page, "Empty bucket");
     await page.getByLabel("Delete all versions too").check();
-    await submit(page, "Delete for good", { "to confirm": "delete" });
+    await complete(page, "Delete for good", { "to confirm": "delete" });
     await press(page, "Delete bucket");
-    await submit(page, "Delete", { "to confirm": "photos" });
+    await complete(page, "Delete", { "to confirm": "photos" });
     assert.equal((await tryS3(store, "HEAD", "/photos")).status, 404);
   });
 });
@@ -78,14 +76,14 @@ test("a user who may see one folder opens it by name, and is told what is not al
     "#/buckets",
     async (page) => {
       await press(page, "Open by name");
-      await submit(page, "Open", { "Bucket or folder": " s3://homes/ann" });
+      await complete(page, "Open", { "Bucket or folder": " s3://homes/ann" });
       await page.getByLabel("Select letter").check();
       await press(page, "Delete");
       await attempt(page, "Delete for good");
-      await sees(page, "0 objects deleted, 1 refused");
-      await submit(page, "Done");
+      await see(page, "0 objects deleted, 1 refused");
+      await complete(page, "Done");
       await follow(page, "homes");
-      await sees(page, "Not allowed");
+      await see(page, "Not allowed");
     },
   );
 });
@@ -97,6 +95,14 @@ test("a folder is paged and searched, and its deletion can be stopped and finish
     await lists(page, numbered("", 100));
     await press(page.locator(".bucket-bar"), "Next page");
     await lists(page, numbered("", 100, 100));
+    await follow(page, "000100");
+    await previews(page, "app/000100");
+    await page.goBack();
+    await lists(page, numbered("", 100, 100));
+    await page.getByLabel("Show deleted").click();
+    await lists(page, numbered("", 100));
+    await press(page.locator(".bucket-bar"), "Next page");
+    await lists(page, numbered("", 100, 100));
     await press(page.locator(".bucket-bar"), "Previous page");
     await lists(page, numbered("", 100));
     await page.getByLabel("Name begins with").fill("00030");
@@ -105,7 +111,7 @@ test("a folder is paged and searched, and its deletion can be stopped and finish
 
     await page.getByLabel("Select app/").check();
     await press(page, "Delete");
-    await sees(page, "310 objects, 3 KiB. This cannot be undone.");
+    await see(page, "310 objects, 3 KiB. This cannot be undone.");
     assert.ok(await page.getByRole("button", { name: "Delete for good" }).isDisabled());
     await checkLooks(page, "delete");
     line.fault = ({ query }) => query.has("delete") && "hold";
@@ -113,13 +119,13 @@ test("a folder is paged and searched, and its deletion can be stopped and finish
     await eventually(() => assert.equal(line.held.length, 1));
     await press(page, "Stop");
     line.release();
-    await sees(page, "300 objects deleted");
-    await submit(page, "Done");
+    await see(page, "300 objects deleted");
+    await complete(page, "Done");
     assert.equal((await keysOf(store, "logs")).length, 12);
 
     await page.getByLabel("Select app/").check();
     await press(page, "Delete");
-    await submit(page, "Delete for good", { "to confirm": "delete" });
+    await complete(page, "Delete for good", { "to confirm": "delete" });
     await lists(page, ["apple/", "app.txt"]);
     assert.deepEqual(await keysOf(store, "logs"), ["app.txt", "apple/kept"]);
   });
@@ -161,7 +167,7 @@ test("any key is shown as text, opened, restored and deleted", async () => {
       await rows.nth(index + 1).click();
       await previews(page, `new ${index}`);
       await press(page, "Restore");
-      await submit(page, "Restore");
+      await complete(page, "Restore");
       await previews(page, `old ${index}`);
       await page.goBack();
     }
@@ -174,12 +180,12 @@ test("any key is shown as text, opened, restored and deleted", async () => {
       await lists(page, [inside]);
     }
     await follow(page, "names");
-    await sees(page, "9 items");
+    await see(page, "9 items");
     await page.getByLabel("Select all").check();
     await press(page, "Delete");
     await page.getByLabel("Delete all versions too").check();
-    await sees(page, "25 versions");
-    await submit(page, "Delete for good", { "to confirm": "delete" });
+    await see(page, "25 versions");
+    await complete(page, "Delete for good", { "to confirm": "delete" });
     assert.deepEqual(await keysOf(store, "names", "versions"), []);
   });
 });

@@ -6,20 +6,19 @@ import { gzipSync } from "node:zlib";
 import { decode, guessEncoding } from "../src/buckets/object/encoding";
 import {
   attempt,
+  complete,
   download,
-  follow,
   keysOf,
   lists,
   MIB,
   makeBucket,
+  makeColdClass,
   openObject,
-  press,
   previews,
-  sees,
-  submit,
   texts,
 } from "./buckets/steps";
-import { admin, checkLooks, eventually, s3, screenshot, startStore, tryS3, visit } from "./harness";
+import { checkLooks, eventually, s3, screenshot, startStore, tryS3, visit } from "./harness";
+import { follow, press, see } from "./harness/steps";
 
 const store = await startStore();
 after(store.stop);
@@ -99,7 +98,7 @@ test("images, sound, video and text are previewed, and nothing in them runs", as
     await show("film", WEBM, { "content-type": "video/webm" });
     await has("video", "videoWidth", 16);
     await show("data.bin", WEBM);
-    await sees(page, "No preview");
+    await see(page, "No preview");
     await show("latin.txt", Buffer.from("café", "latin1"));
     await previews(page, "café");
     await page.getByLabel("Encoding").selectOption("windows-1251");
@@ -113,7 +112,7 @@ test("images, sound, video and text are previewed, and nothing in them runs", as
       ["packed", packed, { "content-encoding": "gzip" }],
     ] as const) {
       await show(key, body, headers);
-      await sees(page, "Only the first 128 KiB");
+      await see(page, "Only the first 128 KiB");
       await previews(page, `1234567${"€uros\n".repeat(16_383)}`);
     }
     assert.deepEqual(await download(page), { name: "packed", bytes: packed });
@@ -128,6 +127,7 @@ test("a version is shown, downloaded, shared, deleted, and restored after its ob
     "content-type": "text/plain",
     "x-amz-meta-author": "=?UTF-8?B?Wm/Dqw==?=",
     "x-amz-tagging": "team=blue",
+    "x-amz-server-side-encryption": "aws:kms",
   };
   const first = (await tryS3(store, "PUT", path, { body: "first", headers })).headers.get("x-amz-version-id");
   for (const body of ["second", "third"]) await s3(store, "PUT", path, { body });
@@ -136,8 +136,8 @@ test("a version is shown, downloaded, shared, deleted, and restored after its ob
     const versions = page.getByRole("table", { name: "Versions" }).locator("tbody tr");
     await versions.last().getByRole("link").first().click();
     await previews(page, "first");
-    await sees(page, "author: Zoë");
-    await sees(page, "team: blue");
+    await see(page, "author: Zoë");
+    await see(page, "team: blue");
     await checkLooks(page, "object");
     assert.equal(
       await page.getByText("Show on the map").getAttribute("href"),
@@ -152,32 +152,36 @@ test("a version is shown, downloaded, shared, deleted, and restored after its ob
     assert.deepEqual([link.origin, link.searchParams.get("X-Amz-Expires")], [store.s3Url, "3600"]);
     assert.equal(await (await fetch(link)).text(), "first");
     await checkLooks(page, "share");
-    await submit(page, "Close");
+    await complete(page, "Close");
 
     await press(versions.first(), "Delete this version");
-    await submit(page, "Delete for good");
+    await complete(page, "Delete for good");
     await previews(page, "second");
     await press(page, "Delete");
-    await sees(page, "you can restore what you delete");
-    await submit(page, "Delete");
+    await see(page, "you can restore what you delete");
+    await complete(page, "Delete");
     await lists(page, ["plan.txt.bak"]);
     await page.getByLabel("Show deleted").click();
     await follow(page, "plan.txt");
-    await sees(page, "There is no such object");
+    await see(page, "There is no such object");
     await press(versions.last(), "Restore");
-    await submit(page, "Restore");
-    await sees(page, "team: blue");
-    assert.equal(await s3(store, "GET", path), "first");
+    await complete(page, "Restore");
+    await see(page, "team: blue");
+    const restored = await tryS3(store, "GET", path);
+    assert.deepEqual(
+      [await restored.text(), restored.headers.get("x-amz-server-side-encryption")],
+      ["first", "aws:kms"],
+    );
 
     await press(page, "Delete");
     await page.getByLabel("Delete all versions too").check();
-    await submit(page, "Delete for good", { "to confirm": "delete" });
+    await complete(page, "Delete for good", { "to confirm": "delete" });
     assert.deepEqual(await keysOf(store, "drafts", "versions"), ["2026/plan.txt.bak"]);
   });
 });
 
 test("a version above 5 GiB is restored in its class", async () => {
-  await admin(store, "PUT", "classes/COLD", { copies: 1 });
+  await makeColdClass(store);
   await makeBucket(store, "huge", [], { versioned: true });
   const headers = { "x-amz-storage-class": "COLD" };
   await s3(store, "PUT", "/huge/disk", { body: Buffer.alloc(6 * MIB), headers });
@@ -196,7 +200,7 @@ test("a version above 5 GiB is restored in its class", async () => {
   await s3(store, "DELETE", "/huge/disk");
   await visit(store, "#/buckets/huge/object?key=disk", async (page) => {
     await press(page.getByRole("row", { name: "5.9 GiB" }), "Restore");
-    await submit(page, "Restore");
+    await complete(page, "Restore");
     const restored = (await tryS3(store, "HEAD", "/huge/disk")).headers;
     assert.deepEqual(
       [restored.get("content-length"), restored.get("x-amz-storage-class")],

@@ -7,20 +7,7 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import type { Page } from "playwright-core";
 import { type Line, visitOverLine } from "./buckets/line";
-import {
-  choose,
-  FILES,
-  file,
-  follow,
-  holds,
-  keysOf,
-  lists,
-  MIB,
-  makeBucket,
-  numbered,
-  press,
-  sees,
-} from "./buckets/steps";
+import { choose, FILES, file, holds, keysOf, lists, MIB, makeBucket, numbered } from "./buckets/steps";
 import {
   admin,
   checkLooks,
@@ -33,6 +20,7 @@ import {
   tryS3,
   visit,
 } from "./harness";
+import { follow, press, see } from "./harness/steps";
 
 const store = await startStore();
 after(store.stop);
@@ -47,14 +35,14 @@ async function halfway(page: Page, line: Line, fault: "cut" | "hold", path = lar
   const first = page.waitForEvent("requestfinished", (request) => request.url().endsWith("partNumber=1"));
   await Promise.all([first, choose(page, [path])]);
   if (fault === "hold") await eventually(() => assert.equal(line.held.length, 1));
-  else await sees(page, "The upload resumes by itself");
+  else await see(page, "The upload resumes by itself");
 }
 
 test("files and folders are uploaded by button and by dropping, over plain HTTP", async () => {
   await makeBucket(store, "ways");
   const steps = async (page: Page) => {
     await choose(page, [file("a+b %41#.txt", "hello"), file("empty", ""), large]);
-    await sees(page, "3 files uploaded");
+    await see(page, "3 files uploaded");
     await lists(page, ["a+b %41#.txt", "empty", "large"]);
     await holds(store, "/ways/in/large", LARGE);
     const { headers } = await tryS3(store, "HEAD", "/ways/in/a%2Bb%20%2541%23.txt", {
@@ -67,7 +55,7 @@ test("files and folders are uploaded by button and by dropping, over plain HTTP"
 
     file("chosen/deep/one", "1");
     await choose(page, [join(FILES, "chosen")], "Upload folder");
-    await sees(page, "1 file uploaded");
+    await see(page, "1 file uploaded");
 
     // More than the 100 that Chromium reads of a folder at a time.
     const many = numbered("dropped/many/", 101);
@@ -79,9 +67,9 @@ test("files and folders are uploaded by button and by dropping, over plain HTTP"
       mouse.send("Input.dispatchDragEvent", { type, x: 600, y: 500, data });
     await drag("dragEnter");
     await drag("dragOver");
-    await sees(page, "Drop to upload to ways/in/");
+    await see(page, "Drop to upload to ways/in/");
     await drag("drop");
-    await sees(page, "103 files uploaded");
+    await see(page, "103 files uploaded");
     const all = ["a+b %41#.txt", "chosen/deep/one", ...many, "dropped/nothing/", "empty", "large", "loose"];
     assert.deepEqual(
       await keysOf(store, "ways"),
@@ -103,12 +91,12 @@ test("nothing is replaced without asking, though the user may not read", async (
         page,
         names.map((name) => file(name, "new")),
       );
-      await sees(page, "Replace 3 files?");
+      await see(page, "Replace 3 files?");
       await checkLooks(page, "upload-conflict");
       await press(page, "Replace two");
-      await sees(page, "Replace 2 files?");
+      await see(page, "Replace 2 files?");
       await press(page, "Skip all");
-      await sees(page, "2 of 4 files uploaded");
+      await see(page, "2 of 4 files uploaded");
       assert.deepEqual(await Promise.all(names.map((name) => s3(store, "GET", `/taken/${name}`))), [
         "one",
         "new",
@@ -125,13 +113,13 @@ test("a key that is taken before or during an upload is asked about, and no part
     await halfway(page, line, "hold");
     await s3(store, "PUT", "/race/large", { body: "theirs" });
     line.release();
-    await sees(page, "Replace 1 file?");
+    await see(page, "Replace 1 file?");
     assert.equal(await s3(store, "GET", "/race/large"), "theirs");
     await press(page, "Replace large");
-    await sees(page, "1 file uploaded");
+    await see(page, "1 file uploaded");
     await holds(store, "/race/large", LARGE);
     await choose(page, [large]);
-    await sees(page, "Replace 1 file?");
+    await see(page, "Replace 1 file?");
     assert.deepEqual(line.parts, [1, 2]);
   });
 });
@@ -142,10 +130,10 @@ test("an upload resumes after a lost connection, on another page too", async () 
     await halfway(page, line, "cut");
     line.fault = () => "cut";
     await follow(page, "Settings");
-    await sees(page.locator("main"), "The store does not answer");
+    await see(page.locator("main"), "The store does not answer");
     await screenshot(page, "upload-lost");
     line.release();
-    await sees(page, "1 file uploaded");
+    await see(page, "1 file uploaded");
     assert.deepEqual(line.parts, [1, 2]);
     await holds(store, "/lost/large", LARGE);
   });
@@ -155,11 +143,14 @@ test("an upload resumes after a new sign-in", async () => {
   await makeBucket(store, "again");
   await visitOverLine(store, "#/buckets/again", async (page, line) => {
     await halfway(page, line, "cut");
-    await page.context().clearCookies();
-    await page.locator(".sign-in").waitFor();
+    // A renewal that is on its way may bring the cookie back.
+    await eventually(async () => {
+      await page.context().clearCookies();
+      assert.ok(await page.locator(".sign-in").isVisible());
+    });
     line.release();
     await signIn(page, store);
-    await sees(page, "1 file uploaded");
+    await see(page, "1 file uploaded");
     assert.deepEqual(line.parts, [1, 2]);
     await holds(store, "/again/large", LARGE);
   });
@@ -172,7 +163,7 @@ test("a lost answer makes neither a conflict nor a second version", async () => 
     line.fault = ({ method, query }) =>
       once.delete(`${method} ${query.get("key")} ${query.has("uploadId")}`) && "lose the answer";
     await choose(page, [file("small", "small"), large]);
-    await sees(page, "2 files uploaded");
+    await see(page, "2 files uploaded");
     assert.equal(once.size, 0);
     assert.deepEqual(await keysOf(store, "unheard", "versions"), ["large", "small"]);
   });
@@ -190,12 +181,33 @@ test("an upload tells its rate and time left, and cancelling frees its parts", a
       uploadThroughput: 20_000,
     });
     await choose(page, [large]);
-    await sees(page, /of 8 MiB · .*B\/s · .* left/);
+    await see(page, /of 8 MiB · .*B\/s · .* left/);
     await screenshot(page, "upload-running");
     assert.deepEqual(await keysOf(store, "cancel", "uploads"), ["large"]);
     await press(page, "Cancel large");
-    await sees(page, "0 of 1 file uploaded");
+    await see(page, "0 of 1 file uploaded");
     assert.deepEqual([await keysOf(store, "cancel", "uploads"), await keysOf(store, "cancel")], [[], []]);
+  });
+});
+
+test("cancelling after a completion without an answer tells whether the object was made", async () => {
+  await makeBucket(store, "late");
+  await visitOverLine(store, "#/buckets/late", async (page, line) => {
+    for (const [fault, told, keys] of [
+      ["cut", /^0 of 1 file uploaded/, []],
+      ["lose the answer", /^1 file uploaded/, ["large"]],
+    ] as const) {
+      line.fault = ({ method, query }) => {
+        if (method !== "DELETE") return method === "POST" && query.has("uploadId") && fault;
+        line.release();
+        return "lose the answer";
+      };
+      await choose(page, [large]);
+      await see(page, "The upload resumes by itself");
+      await press(page, "Cancel large");
+      await see(page, told);
+      assert.deepEqual(await keysOf(store, "late"), keys);
+    }
   });
 });
 
@@ -204,11 +216,11 @@ test("a refusal is told, and the upload can be tried again", async () => {
   await admin(store, "PUT", "buckets/full/quota", { bytes: MIB });
   await visit(store, "#/buckets/full", async (page) => {
     await choose(page, [large]);
-    await sees(page, "1 upload failed");
-    await sees(page, /quota/);
+    await see(page, "1 upload failed");
+    await see(page, /quota/);
     await admin(store, "PUT", "buckets/full/quota", {});
     await press(page, "Retry large");
-    await sees(page, "1 file uploaded");
+    await see(page, "1 file uploaded");
     await holds(store, "/full/large", LARGE);
   });
 });
@@ -219,9 +231,9 @@ test("a file that disappears is not taken for a lost connection", async () => {
     const path = file("fleeting", LARGE);
     await halfway(page, line, "cut", path);
     rmSync(path);
-    await sees(page, "The file cannot be read");
+    await see(page, "The file cannot be read");
     await press(page, "Skip fleeting");
-    await sees(page, "0 of 1 file uploaded");
+    await see(page, "0 of 1 file uploaded");
     assert.deepEqual(await keysOf(store, "gone", "uploads"), []);
   });
 });

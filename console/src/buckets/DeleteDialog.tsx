@@ -80,7 +80,7 @@ export function DeleteDialog({ bucket, targets, onChanged, onClose }: Props) {
               {more && "More than "}
               {plural(count, unit)}, {formatBytes(bytes)}.
             </strong>{" "}
-            {versioning.data && consequence(selection, versioning.data)}
+            {count ? versioning.data && consequence(selection, versioning.data) : "All is deleted already."}
           </Notice>
         )}
       </Loaded>

@@ -75,9 +75,13 @@ export interface Paging {
   from?: Query;
 }
 
-/** S3 lists only forwards, so the way back is remembered. */
-export function usePaging(): Paging {
-  const [trail, setTrail] = useState<Query[]>([]);
+/** S3 lists only forwards, so the way back is remembered; with `inHistory`, also for the browser's Back and Reload. */
+export function usePaging({ inHistory = false } = {}): Paging {
+  const [trail, show] = useState<Query[]>(() => (inHistory && history.state?.trail) || []);
+  const setTrail = (trail: Query[]) => {
+    if (inHistory) history.replaceState({ trail }, "");
+    show(trail);
+  };
   return { trail, setTrail, from: trail.at(-1) };
 }
 

@@ -7,8 +7,9 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { after } from "node:test";
-import type { Locator, Page } from "playwright-core";
-import { eventually, go, s3, type Target, tryS3 } from "../harness";
+import type { Page } from "playwright-core";
+import { admin, eventually, go, s3, type Target, tryS3 } from "../harness";
+import { follow, press } from "../harness/steps";
 
 export const MIB = 1024 * 1024;
 
@@ -23,20 +24,12 @@ export function file(name: string, content: string | Buffer): string {
   return path;
 }
 
-export function press(within: Page | Locator, name: string): Promise<void> {
-  return within.getByRole("button", { name, exact: true }).click();
-}
-
-export function follow(within: Page | Locator, name: string): Promise<void> {
-  return within.getByRole("link", { name, exact: true }).click();
-}
-
-export function sees(within: Page | Locator, text: string | RegExp): Promise<void> {
-  return within.getByText(text).filter({ visible: true }).first().waitFor();
-}
-
 /** Fills in the open dialog by its labels, presses a button, and waits until no dialog is left. */
-export async function submit(page: Page, action: string, fields: Record<string, string> = {}): Promise<void> {
+export async function complete(
+  page: Page,
+  action: string,
+  fields: Record<string, string> = {},
+): Promise<void> {
   await attempt(page, action, fields);
   await page.locator("dialog").waitFor({ state: "detached" });
 }
@@ -101,6 +94,11 @@ export async function makeBucket(
       keys.slice(first, first + 32).map((key) => s3(store, "PUT", `/${bucket}/${key}`, { body: key })),
     );
   }
+}
+
+/** Makes the storage class COLD. */
+export function makeColdClass(store: Target): Promise<unknown> {
+  return admin(store, "PUT", "classes/COLD", { copies: 1, zones: 1, pieces: 1, chunk_bytes: 4 * MIB });
 }
 
 export function configure(store: Target, path: string, body: string, headers = {}): Promise<string> {

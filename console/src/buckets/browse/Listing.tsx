@@ -26,7 +26,7 @@ export interface View {
 
 export function Listing({ view }: { view: View }) {
   const { bucket, folder, search, deleted } = view;
-  const paging = usePaging();
+  const paging = usePaging({ inHistory: true });
   const scope = {
     bucket,
     prefix: folder + search,

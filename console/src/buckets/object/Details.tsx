@@ -1,7 +1,6 @@
 // What the store knows of an object.
 
 import { s3Xml } from "../../api/client";
-import { useSession } from "../../api/session";
 import { children, text } from "../../api/xml";
 import { formatBytes, formatDate, messageOf, plural } from "../../format";
 import { useLoad } from "../../hooks";
@@ -11,7 +10,6 @@ import { KeyPart } from "../Navigation";
 import type { ObjectName } from "../s3/objects";
 
 export function Details({ object, headers }: { object: ObjectName; headers: Headers }) {
-  const { root } = useSession();
   const { bucket, key, versionId } = object;
   const shown = (name: string) => (headers.has(name) ? <Name value={headers.get(name) ?? ""} /> : undefined);
   const below = (prefix: string) =>
@@ -40,7 +38,7 @@ export function Details({ object, headers }: { object: ObjectName; headers: Head
     Caching: shown("x-ullage-cache-control"),
     Class: shown("x-amz-storage-class") ?? "STANDARD",
     Encryption: shown("x-amz-server-side-encryption-aws-kms-key-id") ?? shown("x-amz-server-side-encryption"),
-    Version: shown("x-amz-version-id"),
+    Version: headers.has("x-amz-version-id") ? <code>{headers.get("x-amz-version-id")}</code> : undefined,
     ETag: <code>{headers.get("etag")?.replaceAll('"', "")}</code>,
     Checksum: checksum && (
       <>
@@ -63,7 +61,7 @@ export function Details({ object, headers }: { object: ObjectName; headers: Head
     </a>
   );
   return (
-    <Card title="Details" actions={root && map}>
+    <Card title="Details" actions={map}>
       <Facts facts={facts} />
     </Card>
   );

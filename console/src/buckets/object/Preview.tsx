@@ -117,9 +117,11 @@ function Text({ excerpt, type }: { excerpt: Excerpt; type: string }) {
 }
 
 async function readExcerpt({ object, headers }: Props, signal: AbortSignal): Promise<Excerpt> {
-  // The browser unpacks a compressed object, but not a range of one; and what it unpacks may be of any size.
-  const range = headers.has("content-encoding") ? undefined : { range: `bytes=0-${TEXT_BYTES_MAX}` };
-  const reader = (await s3("GET", object, { headers: range, signal })).body?.getReader();
+  // A range of a compressed object cannot be unpacked, and the whole may unpack to any size.
+  const packed = headers.get("content-encoding") === "gzip";
+  const range = packed ? undefined : { range: `bytes=0-${TEXT_BYTES_MAX}` };
+  const { body } = await s3("GET", object, { headers: range, signal });
+  const reader = (packed ? body?.pipeThrough(new DecompressionStream("gzip")) : body)?.getReader();
   const bytes = new Uint8Array(TEXT_BYTES_MAX);
   let length = 0;
   while (reader && length <= TEXT_BYTES_MAX) {

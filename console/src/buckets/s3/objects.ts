@@ -22,9 +22,8 @@ export function downloadUrl(object: ObjectName): string {
   return s3Url({
     ...object,
     "response-content-disposition": `attachment;filename*=UTF-8''${name}`,
-    // Browsers would add an extension for the type, and unpack what was stored compressed.
+    // Browsers would add an extension for the type.
     "response-content-type": "application/octet-stream",
-    "response-content-encoding": "identity",
   });
 }
 

@@ -40,7 +40,9 @@ export async function sendBytes({ query, headers, body, signal, progress }: Send
   });
   clearTimeout(stall);
   signal.removeEventListener("abort", abort);
-  if (request.status === 200) return request.getResponseHeader("etag") ?? "";
+  // The sign-in page of a proxy is a 200 too.
+  const etag = request.status === 200 && !request.responseText && request.getResponseHeader("etag");
+  if (etag) return etag;
   if (request.status === 0) throw new ApiError(0, "Unreachable", "The connection to the store broke off.");
   if (request.status === 401) sessionEnded(token);
   throw errorOf(request.status, request.responseText);

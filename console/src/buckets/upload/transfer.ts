@@ -3,7 +3,7 @@
 import { s3, s3Xml } from "../../api/client";
 import { ApiError } from "../../api/http";
 import { activeToken } from "../../api/session";
-import { text } from "../../api/xml";
+import { text, type Xml } from "../../api/xml";
 import { crc32 } from "../s3/checksum";
 import { Tree } from "../s3/document";
 import { hasStatus, unless } from "../s3/errors";
@@ -66,7 +66,8 @@ export class Transfer {
     const aborted = await this.call(signal, (init) =>
       unless([404], s3("DELETE", { ...this.object, uploadId }, init)),
     );
-    if (!aborted && this.unsure) return "done";
+    // It is gone, completed or aborted. Only in the first case does completing it again succeed.
+    if (!aborted && this.unsure && (await unless([404], this.complete(signal)))) return "done";
     this.forget();
     return "cancelled";
   }
@@ -86,12 +87,16 @@ export class Transfer {
       s3Xml("POST", { ...this.object, uploads: "" }, { ...init, headers });
     this.uploadId ??= text(await this.call(signal, create), "UploadId");
     await this.sendMissingParts(signal);
+    await this.complete(signal);
+  }
+
+  private complete(signal: AbortSignal): Promise<Xml> {
     const completion = {
       body: String(new Tree("CompleteMultipartUpload", this.parts)),
       headers: { "x-amz-mp-object-size": String(this.file.size), ...this.condition() },
     };
     const upload = { ...this.object, uploadId: this.uploadId };
-    await this.call(signal, (init) => this.making(s3Xml("POST", upload, { ...init, ...completion })));
+    return this.call(signal, (init) => this.making(s3Xml("POST", upload, { ...init, ...completion })));
   }
 
   private async sendMissingParts(signal: AbortSignal): Promise<void> {
@@ -142,6 +147,7 @@ export class Transfer {
     });
   }
 
+  /** Notes when a request that makes the object ends without telling whether it did. */
   private making<T>(request: Promise<T>): Promise<T> {
     return request.catch((error) => {
       this.unsure ||=
@@ -156,8 +162,7 @@ export class Transfer {
    */
   private async hasArrived(signal: AbortSignal): Promise<boolean> {
     const stored = this.file.size <= PART_BYTES ? await this.stored(signal) : undefined;
-    if (stored?.get("content-length") !== String(this.file.size) || stored.has("content-encoding"))
-      return false;
+    if (stored?.get("content-length") !== String(this.file.size)) return false;
     const headers = { "if-match": stored.get("etag") ?? "" };
     const read = async (init: RequestInit) =>
       (await s3("GET", this.object, { ...init, headers })).arrayBuffer();
