@@ -84,16 +84,24 @@ test("what was begun goes on when the same user signs in again, and never as ano
     assert.deepEqual((await iam(store, "ListGroups")).match(/(?<=<GroupName>)\w+/g), ["resumed"]);
   }));
 
-test("a page that is left alone hides itself when its session is over", () =>
+test("input renews a session, and a page that is left alone hides itself when that is over", () =>
   visit(
     store,
     "#/keys",
     async (page) => {
       await page.clock.install();
       await signIn(page, store);
+      await page.clock.fastForward("02:00");
+      const [renewal] = await Promise.all([
+        page.waitForResponse((response) => response.request().method() === "PUT"),
+        page.keyboard.press("Tab"),
+      ]);
+      assert.equal(renewal.status(), 200);
       await page.context().clearCookies();
-      await page.clock.fastForward("31:00");
-      await see(page, "Your session has ended");
+      await eventually(async () => {
+        await page.clock.fastForward("31:00");
+        assert.ok(await page.getByText("Your session has ended").isVisible());
+      });
     },
     { signIn: false },
   ));

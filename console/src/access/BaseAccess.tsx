@@ -20,7 +20,13 @@ export function BaseAccessCard({ user }: { user: string }) {
     <Card
       title="Base access"
       description={ABOUT}
-      actions={access.data && <Button onClick={() => setDraft(access.data)}>Change access</Button>}
+      actions={
+        access.data && (
+          <Button small onClick={() => setDraft(access.data)}>
+            Change access
+          </Button>
+        )
+      }
     >
       <Loaded resource={access}>
         {({ kind, document }) =>

@@ -40,8 +40,12 @@ export function HeldPoliciesCard(holder: Holder) {
     !(root && holder.kind === "User" && !arn && name === BASE_POLICY);
   const actions = (
     <>
-      <Button onClick={() => setAttaching(true)}>Attach policy</Button>
-      <Button onClick={() => setDraft(NEW_POLICY)}>Write inline policy</Button>
+      <Button small onClick={() => setAttaching(true)}>
+        Attach policy
+      </Button>
+      <Button small onClick={() => setDraft(NEW_POLICY)}>
+        Write inline policy
+      </Button>
     </>
   );
   return (

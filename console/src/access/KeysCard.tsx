@@ -75,7 +75,7 @@ export function KeysCard({ user }: { user?: string }) {
       description="Up to two. To rotate a key, create a second one, move the clients to it, then delete the first."
       actions={
         keys.data && (
-          <Button busy={busy} disabled={keys.data.length >= MOST_KEYS} onClick={() => run(create)}>
+          <Button small busy={busy} disabled={keys.data.length >= MOST_KEYS} onClick={() => run(create)}>
             Create key
           </Button>
         )

@@ -21,7 +21,16 @@ export function MembershipCard(holder: { kind: "User" | "Group"; name: string })
   const change = (action: string, name: string) =>
     iam(action, { ...named(holder), ...named({ kind: other, name }) }).finally(names.reload);
   return (
-    <Card title={title} actions={names.data && <Button onClick={() => setAdding(true)}>{add}</Button>}>
+    <Card
+      title={title}
+      actions={
+        names.data && (
+          <Button small onClick={() => setAdding(true)}>
+            {add}
+          </Button>
+        )
+      }
+    >
       <Loaded resource={names}>
         {(rows) => (
           <Table
