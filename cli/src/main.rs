@@ -5,9 +5,12 @@
 mod output;
 
 mod admin;
+mod completion;
+mod escape;
 mod keygen;
 mod logging;
 mod process_metrics;
+mod progress;
 mod service;
 mod standalone;
 mod text_file;
@@ -52,11 +55,13 @@ enum Command {
     /// Write a fresh secret (a key-encryption key, a cluster secret or a join key) to a new file, mode 0600, or make Secrets of
     /// Kubernetes.
     Keygen(keygen::Options),
-    /// Look at a running store and change its settings.
+    /// Look at a running store and change its settings. Without a command: how it is, and what to type next.
     #[command(after_help = FORMS)]
     Admin(admin::Options),
     /// Check, without any cluster, what vendors have signed: that they hold an object, or that they have erased it.
     Verify(verify::Options),
+    /// Print the script with which a shell completes commands and flags.
+    Completion(completion::Options),
 }
 
 /// The caller gave something that cannot be: a flag, a setting, a file. Exits with 2.
@@ -75,6 +80,7 @@ fn main() -> ExitCode {
         Command::Keygen(options) => keygen::run(&options),
         Command::Admin(options) => admin::run(options),
         Command::Verify(options) => verify::run(&options),
+        Command::Completion(options) => completion::run(&options),
     };
     match done {
         Ok(()) if output::is_lost() => ExitCode::FAILURE,
@@ -84,6 +90,12 @@ fn main() -> ExitCode {
             ExitCode::from(if error.is::<BadConfiguration>() { 2 } else { 1 })
         }
     }
+}
+
+/// This program as it was called, for commands that are printed to be pasted.
+fn program() -> String {
+    let called = std::env::args_os().next().unwrap_or_else(|| "ullage".into());
+    escape::for_shell(&called.to_string_lossy())
 }
 
 /// An error with its causes, but for those whose words it says already.

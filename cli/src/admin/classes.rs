@@ -1,9 +1,12 @@
 //! `ullage admin class`: the rules by which chunks are placed.
 
 use super::client::Client;
+use super::doctor::{fault::Fault, store::lacks};
 use super::parse_bytes;
+use super::print::list;
 use clap::Args;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use ullage_model::units;
 
 #[derive(Debug, Args)]
@@ -98,25 +101,37 @@ pub(super) async fn set(client: &Client, rule: &ClassRule) -> anyhow::Result<Val
     let Ok(Value::Array(vendors)) = client.get("/v1/vendors", &[]).await else {
         return Ok(answer);
     };
-    let alive = vendors.iter().filter(|vendor| vendor["state"] == "alive").count();
-    if alive < rule.copies as usize {
-        eprintln!(
-            "Note: each copy needs a vendor of its own, and {alive} are alive now. Objects of class {} are refused until there are {}.",
-            rule.name, rule.copies
-        );
+    if let Some(words) = unknown_device_class(rule, &vendors) {
+        eprintln!("Note: {words}");
+    } else if let Some(Fault { what, remedy }) = lacks(&answer, &vendors) {
+        eprintln!("Note: {what}. Its objects may be refused until that changes.\nWhat to do: {remedy}");
     }
     Ok(answer)
 }
 
-/// A class as tables show it: shares and sizes as people write them.
+/// Says so if no vendor has the rule's device class, which is often a slip.
+fn unknown_device_class(rule: &ClassRule, vendors: &[Value]) -> Option<String> {
+    let wanted = rule.device_class.as_deref().filter(|class| !class.is_empty())?;
+    let vendors = vendors.iter().filter(|vendor| vendor["state"] != "revoked");
+    let devices = vendors.flat_map(|vendor| list(vendor, "devices"));
+    let known: BTreeSet<&str> = devices.filter_map(|device| device["class"].as_str()).collect();
+    if known.is_empty() || known.contains(wanted) {
+        return None;
+    }
+    Some(format!(
+        "no vendor has devices of class {wanted}, so objects of class {} are refused.\n\
+         What to do: add such devices, or give --device-class one of those that there are: {}",
+        rule.name,
+        Vec::from_iter(known).join(", ")
+    ))
+}
+
+/// A class as tables show it: shares as people write them.
 pub(super) fn shown(class: &Value) -> Value {
     let mut class = class.clone();
     let share = class["min_availability"].as_f64();
     if let Some(parts) = share.and_then(|share| units::parse_share(&share.to_string()).ok()) {
         class["min_availability"] = json!(units::percent(parts));
-    }
-    if let Some(bytes) = class["chunk_bytes"].as_u64() {
-        class["chunk_bytes"] = json!(units::in_words(bytes));
     }
     class
 }

@@ -1,9 +1,12 @@
 //! HTTP to the admin API, signed with SigV4 for the service `ullage`.
 
 use super::credentials::Credentials;
+use super::doctor::fault::causes;
 use super::http;
 use super::signature::{Signer, set_query};
-use anyhow::{Context, bail};
+use crate::escape;
+use crate::progress::{Measure, Progress};
+use anyhow::{Context, bail, ensure};
 use reqwest::{Method, StatusCode, Url};
 use serde::Serialize;
 use serde_json::Value;
@@ -15,6 +18,10 @@ const SERVICE: &str = "ullage";
 const PATIENCE: Duration = Duration::from_secs(60);
 /// How long an answer that streams may take.
 const STREAM_PATIENCE: Duration = Duration::from_secs(24 * 3600);
+/// How long a connection may take to be made: less, so that it is known then that nothing was sent.
+const CONNECT_PATIENCE: Duration = Duration::from_secs(30);
+/// Characters of a foreign answer that an error quotes.
+const QUOTED_MAX: usize = 200;
 /// Pages asked for at most: a bound on a server that never ends.
 const PAGES_MAX: usize = 1_000_000;
 
@@ -28,6 +35,16 @@ pub struct Refused {
     pub code: String,
     /// In words.
     pub message: String,
+}
+
+/// No answer came.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot reach the gateway's admin port at {endpoint}: {cause}")]
+pub struct Unreachable {
+    endpoint: String,
+    cause: String,
+    /// Whether the request may have arrived.
+    pub connected: bool,
 }
 
 /// The URL that `endpoint` means: itself, or with the scheme that gateways serve.
@@ -68,7 +85,10 @@ impl Client {
                 "--endpoint {endpoint}: {error}; give a URL like http://host:9001, or HOST:PORT"
             ))
         })?;
-        let http = http::client(&endpoint, None)?.timeout(PATIENCE).no_proxy();
+        let http = http::client(&endpoint, None)?
+            .connect_timeout(CONNECT_PATIENCE)
+            .timeout(PATIENCE)
+            .no_proxy();
         let http = http.build().context("cannot set up HTTP")?;
         Ok(Self {
             endpoint,
@@ -120,7 +140,7 @@ impl Client {
             request = request.header(name, value);
         }
         let answer = request.send().await;
-        let answer = answer.with_context(|| self.unreachable())?;
+        let answer = answer.map_err(|error| self.unreachable(&error))?;
         if answer.status().is_success() {
             return Ok(answer);
         }
@@ -128,11 +148,20 @@ impl Client {
         Err(refused(status, &answer.text().await.context("the answer broke off")?).into())
     }
 
-    fn unreachable(&self) -> String {
-        format!(
-            "cannot reach the gateway's admin port at {} (if it is elsewhere, give --endpoint or ULLAGE_ADMIN_ENDPOINT)",
-            self.endpoint
-        )
+    /// Fails unless an admin port answers. Needs no keys.
+    pub(super) async fn live(&self) -> anyhow::Result<()> {
+        let answer = self.public(ullage_transport::health::LIVE).await;
+        let status = answer.map_err(|error| self.unreachable(&error))?.status();
+        ensure!(status.is_success(), refused(status, ""));
+        Ok(())
+    }
+
+    fn unreachable(&self, error: &reqwest::Error) -> Unreachable {
+        Unreachable {
+            endpoint: self.endpoint.to_string(),
+            cause: causes(error),
+            connected: !error.is_connect(),
+        }
     }
 
     /// DELETE.
@@ -167,6 +196,7 @@ impl Client {
     pub async fn pages(&self, path: &str, query: &[(&str, &str)], field: &str) -> anyhow::Result<Value> {
         let mut entries = Vec::new();
         let mut after: Option<String> = None;
+        let mut progress = Progress::new("Listing", Measure::Count("entries"));
         for _ in 0..PAGES_MAX {
             let mut query = query.to_vec();
             if let Some(after) = &after {
@@ -178,7 +208,10 @@ impl Client {
                 _ => bail!("the answer to {path} has no list of {field}"),
             }
             match page.get("next").and_then(Value::as_str) {
-                Some(next) => after = Some(next.to_owned()),
+                Some(next) => {
+                    progress.at(entries.len() as u64);
+                    after = Some(next.to_owned());
+                }
                 None => return Ok(Value::Array(entries)),
             }
         }
@@ -201,11 +234,11 @@ impl Client {
             request = request.header(name, value);
         }
         let answer = request.send().await;
-        let answer = answer.with_context(|| self.unreachable())?;
+        let answer = answer.map_err(|error| self.unreachable(&error))?;
         let status = answer.status();
         let text = answer.text().await.context("the answer broke off")?;
         if status.is_success() {
-            return serde_json::from_str(&text).with_context(|| format!("the answer is not JSON: {text}"));
+            return serde_json::from_str(&text).map_err(|_| refused(status, &text).into());
         }
         bail!(refused(status, &text))
     }
@@ -218,8 +251,21 @@ fn refused(status: StatusCode, text: &str) -> Refused {
     Refused {
         status,
         code: field("code").unwrap_or_default().to_owned(),
-        message: field("message").unwrap_or(text).to_owned(),
+        message: field("message").map_or_else(|| foreign(text), escape::line),
     }
+}
+
+/// What is said of an answer that is not the admin API's.
+fn foreign(text: &str) -> String {
+    if text.contains("<Error><Code>") {
+        return "this is the port of S3, not of the admin API".to_owned();
+    }
+    let beginning: String = text.trim().chars().take(QUOTED_MAX).collect();
+    let joint = if beginning.is_empty() { "" } else { ": " };
+    format!(
+        "the answer is not the admin API's{joint}{}",
+        escape::line(&beginning)
+    )
 }
 
 #[cfg(test)]

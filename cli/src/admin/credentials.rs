@@ -22,7 +22,7 @@ pub(super) fn variable(name: &str) -> Option<String> {
 }
 
 /// A key pair.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Credentials {
     /// Access key.
     pub access_key: String,
@@ -81,7 +81,9 @@ impl Credentials {
             return Ok(keys);
         }
         if let Some(data) = data {
-            return Self::read(&data.join(CREDENTIALS_FILE));
+            return Self::read(&data.join(CREDENTIALS_FILE)).context(
+                "--data must name the directory of a standalone store, and you must be allowed to read it",
+            );
         }
         if let (Some(access_key), Some(secret_key)) =
             (of_gateway("ROOT_ACCESS_KEY")?, of_gateway("ROOT_SECRET_KEY")?)

@@ -2,15 +2,14 @@
 
 use super::client::Client;
 use super::print::Table;
+use crate::progress::{Measure, Progress};
 use anyhow::ensure;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Between two requests of a rotation, each of which works for a second.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Between two lines about its progress.
-const TELL_EVERY: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum KmsCommand {
@@ -83,7 +82,7 @@ pub(super) async fn kek(client: &Client, command: &KekCommand) -> anyhow::Result
 }
 
 async fn rotate(client: &Client) -> anyhow::Result<Value> {
-    let mut told = Instant::now();
+    let mut progress = Progress::new("Rewrapping", Measure::Count("keys"));
     loop {
         let answer = client.post("/v1/kek", &json!({})).await?;
         if answer["rotation"] == "done" {
@@ -94,10 +93,11 @@ async fn rotate(client: &Client) -> anyhow::Result<Value> {
             );
             return Ok(answer);
         }
-        if told.elapsed() >= TELL_EVERY {
-            eprintln!("{}", kek_summary(&answer));
-            told = Instant::now();
-        }
+        let note = match answer["rotation"] == "waiting" {
+            true => "waiting for gateways to go over to the new key".to_owned(),
+            false => format!("{} rows read in pass {}", answer["rows_read"], answer["pass"]),
+        };
+        progress.noting(answer["keys_rewrapped"].as_u64().unwrap_or_default(), &note);
         tokio::time::sleep(PAUSE).await;
     }
 }

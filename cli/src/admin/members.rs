@@ -1,6 +1,7 @@
 //! Who belongs to the cluster: metadata nodes that come and go, vendors that are invited.
 
 use super::client::{Client, Refused};
+use crate::progress;
 use anyhow::bail;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
@@ -122,7 +123,7 @@ pub(super) async fn metad(client: &Client, command: &MetadCommand) -> anyhow::Re
         MetadCommand::List => client.get("/v1/metad", &[]).await,
         MetadCommand::Add(member) => {
             let body = json!({"address": member.address, "replaces": member.replaces});
-            client.post("/v1/metad", &body).await
+            progress::during("Adding the node", client.post("/v1/metad", &body)).await
         }
         MetadCommand::Remove(leavers) => remove(client, leavers).await,
         MetadCommand::Transfer { node } => client.post("/v1/metad/transfer", &json!({"to": node})).await,
@@ -132,7 +133,7 @@ pub(super) async fn metad(client: &Client, command: &MetadCommand) -> anyhow::Re
 /// Removes them and answers who is left.
 async fn remove(client: &Client, leavers: &Leavers) -> anyhow::Result<Value> {
     for named in &leavers.nodes {
-        if !leave(client, named).await? {
+        if !progress::during("Removing the node", leave(client, named)).await? {
             if !leavers.if_there {
                 bail!("{named} is no member: see `ullage admin metad list`");
             }

@@ -1,6 +1,7 @@
 //! `ullage admin`: asks the gateway's admin port and prints what it says. The API itself is the gateway's.
 
 mod accounts;
+mod advice;
 mod apply;
 mod backup;
 mod buckets;
@@ -10,19 +11,23 @@ mod client;
 pub(crate) mod credentials;
 mod csv;
 mod doctor;
+mod drain;
 mod encryption;
+mod endpoint;
 mod http;
 mod interrupt;
 mod members;
+mod overview;
 mod print;
-mod progress;
 mod proof;
 mod reserve;
 mod settlement;
+mod show;
 mod signature;
 mod status;
 mod tables;
 mod targets;
+mod units;
 mod upgrade;
 mod vendors;
 mod what_if;
@@ -38,9 +43,9 @@ use buckets::BucketCommand;
 use checkout::{Checkout, ReleaseCommand};
 use clap::{Args, Subcommand};
 use client::{Client, Refused};
-use credentials::variable;
 pub use credentials::{CREDENTIALS_FILE, Credentials};
 use doctor::Doctor;
+pub use endpoint::{ENDPOINT_FILE, Served, beside_gateway};
 use members::{InviteCommand, MetadCommand};
 use reqwest::StatusCode;
 use reserve::ReserveCommand;
@@ -53,20 +58,18 @@ use ullage_model::units::parse_bytes;
 use upgrade::UpgradeCommand;
 use vendors::VendorCommand;
 
-/// Region that requests are signed for if nobody says another: the gateway's own default.
-const DEFAULT_REGION: &str = "us-east-1";
-/// Port of the admin API if nobody says another: the gateway's own default.
-const DEFAULT_PORT: &str = "9001";
+/// Where `--help` lists the flags that all commands have: behind a command's own.
+const COMMON: usize = 100;
 
 /// Options of `ullage admin`.
 #[derive(Debug, Args)]
 pub struct Options {
-    /// Where the gateway's admin API is: a URL or HOST:PORT [default: this machine, port 9001 or that of
-    /// ULLAGE_ADMIN_LISTEN].
-    #[arg(long, env = "ULLAGE_ADMIN_ENDPOINT")]
+    /// Where the gateway's admin API is: a URL or HOST:PORT [default: that of ULLAGE_ADMIN_LISTEN, else of
+    /// --data, else this machine, port 9001].
+    #[arg(long, global = true, display_order = COMMON, env = "ULLAGE_ADMIN_ENDPOINT")]
     endpoint: Option<String>,
-    /// Data directory of a standalone store: keys are taken from its credentials file.
-    #[arg(long)]
+    /// Data directory of a standalone store: its keys, address and region are taken from there.
+    #[arg(long, global = true, display_order = COMMON, value_name = "DIR")]
     data: Option<PathBuf>,
     /// Access key; else AWS_ACCESS_KEY_ID, else --data, else a gateway's ULLAGE_ROOT_ACCESS_KEY or ULLAGE_ROOT_ACCESS_KEY_FILE, else
     /// that of AWS_PROFILE in AWS_SHARED_CREDENTIALS_FILE.
@@ -75,14 +78,18 @@ pub struct Options {
     /// Secret key; else AWS_SECRET_ACCESS_KEY, else --data, else a gateway's ULLAGE_ROOT_SECRET_KEY or ULLAGE_ROOT_SECRET_KEY_FILE.
     #[arg(long, requires = "access_key")]
     secret_key: Option<String>,
-    /// Region that requests are signed for; else AWS_REGION, else AWS_DEFAULT_REGION, else a gateway's ULLAGE_REGION, else us-east-1.
+    /// Region that requests are signed for; else AWS_REGION, else AWS_DEFAULT_REGION, else a gateway's ULLAGE_REGION, else
+    /// that of --data, else us-east-1.
     #[arg(long)]
     region: Option<String>,
     /// Print JSON for programs instead of tables for people.
-    #[arg(long, global = true)]
+    #[arg(long, global = true, display_order = COMMON)]
     json: bool,
+    /// Print sizes and durations in tables as plain numbers, not rounded to units.
+    #[arg(long, global = true, display_order = COMMON)]
+    exact: bool,
     #[command(subcommand)]
-    command: Command,
+    command: Option<Command>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -90,7 +97,7 @@ enum Command {
     /// Make the store have the classes, policies, users and buckets that a document says. Deletes nothing, and changes
     /// nothing the second time.
     Apply(Apply),
-    /// How the store does: room, sessions, leases, backlogs.
+    /// How the store does: copies, room, work in the background.
     Status,
     /// Try the store: store objects by S3, read them back, compare, delete them. Says what is wrong and what to do, and
     /// exits with 1 then.
@@ -270,40 +277,44 @@ enum KeyCommand {
 
 /// Runs `ullage admin`.
 pub fn run(options: Options) -> anyhow::Result<()> {
-    let elsewhere = match &options.command {
-        Command::Backup(backup) => {
-            if let Some(answer) = backup.offline() {
-                return shown(&options, &answer?);
-            }
-            backup.is_elsewhere()
-        }
-        _ => false,
-    };
+    if let Some(command @ Command::Backup(backup)) = &options.command
+        && let Some(answer) = backup.offline()
+    {
+        return show::show(&options, command, &answer?);
+    }
+    let elsewhere = options.is_elsewhere();
     let given = options.access_key.clone().zip(options.secret_key.clone());
-    let credentials = Credentials::find(given, options.data.as_deref(), elsewhere)?;
-    let of_aws = |name| variable(name).filter(|_| !elsewhere);
-    let region = options
-        .region
-        .clone()
-        .or_else(|| of_aws("AWS_REGION"))
-        .or_else(|| of_aws("AWS_DEFAULT_REGION"))
-        .or_else(|| variable("ULLAGE_REGION"));
-    let region = region.as_deref().unwrap_or(DEFAULT_REGION);
-    let endpoint = options.endpoint.clone();
-    let endpoint = endpoint.unwrap_or_else(|| beside_gateway(variable("ULLAGE_ADMIN_LISTEN").as_deref()));
-    let client = Client::new(&endpoint, region, credentials)?;
+    let credentials = Credentials::find(given, options.data.as_deref(), elsewhere);
+    let (endpoint, region) = endpoint::find(&options, elsewhere);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("cannot start the runtime")?;
-    let answer = runtime.block_on(ask(&client, &options.command, options.json));
-    let wins = options.data.is_some()
-        && options.access_key.is_none()
-        && !elsewhere
-        && Credentials::of_aws().is_some();
-    shown(&options, &answer.map_err(|error| with_source(error, wins))?)
+    let Some(command) = &options.command else {
+        let keys = credentials.as_ref().cloned().unwrap_or_default();
+        let client = Client::new(&endpoint, &region, keys)?;
+        return runtime.block_on(overview::run(&client, &options, credentials.err()));
+    };
+    let client = Client::new(&endpoint, &region, credentials?)?;
+    let answer = runtime.block_on(ask(&client, command, options.json));
+    let mut answer = answer.map_err(|error| advice::advised(with_source(error, &options), command))?;
+    if !options.json {
+        runtime.block_on(show::add_names(&client, command, &mut answer));
+    }
+    show::show(&options, command, &answer)
+}
+
+impl Options {
+    /// Whether the AWS variables are another store's.
+    fn is_elsewhere(&self) -> bool {
+        matches!(&self.command, Some(Command::Backup(backup)) if backup.is_elsewhere())
+    }
 }
 
 /// Adds to an error about keys where they came from, if that was not `--data`.
-fn with_source(error: anyhow::Error, wins: bool) -> anyhow::Error {
+fn with_source(error: anyhow::Error, options: &Options) -> anyhow::Error {
+    let wins = options.data.is_some()
+        && options.access_key.is_none()
+        && !options.is_elsewhere()
+        && Credentials::of_aws().is_some();
     let about_keys = error
         .downcast_ref::<Refused>()
         .is_some_and(|refused| refused.status == StatusCode::FORBIDDEN);
@@ -314,83 +325,6 @@ fn with_source(error: anyhow::Error, wins: bool) -> anyhow::Error {
         );
     }
     error
-}
-
-/// Shows what a command was answered.
-fn shown(options: &Options, answer: &Value) -> anyhow::Result<()> {
-    if let Command::Fat(FatCommand::Proof(_)) = &options.command {
-        return Ok(());
-    }
-    // A policy's document is JSON for people too.
-    let asks_policy = matches!(options.command, Command::User(UserCommand::Policy { .. }));
-    let is_document = asks_policy && answer["policy"].is_object();
-    if options.json || is_document {
-        print::json(answer)?;
-    }
-    if let Command::Doctor(_) = &options.command {
-        return doctor::outcome(answer);
-    }
-    if let Command::Checkout(_) | Command::Release(_) = &options.command {
-        if !options.json {
-            let (words, vendors) = checkout::summary(answer);
-            print::print(&words)?;
-            print::text(&vendors)?;
-        }
-        return checkout::outcome(answer);
-    }
-    if options.json || is_document {
-        return Ok(());
-    }
-    if let Command::Settlement(Settlement { csv: true, .. }) = &options.command {
-        return print::print(&settlement::as_csv(answer)?);
-    }
-    if let Command::Invite(InviteCommand::Vendor(_)) = &options.command {
-        return members::print_invitation(answer);
-    }
-    if let Command::Status = &options.command
-        && let Some(summary) = status::headline(answer)
-    {
-        print::print(&format!("{summary}\n\n"))?;
-    }
-    if let Command::Reserve(command) = &options.command
-        && let Some(summary) = reserve::summary(command, answer)
-    {
-        print::print(&summary)?;
-    }
-    if let Command::Apply(_) = &options.command {
-        print::print(&format!("{}\n", apply::summary(answer)))?;
-    }
-    if let Command::Kek(_) = &options.command {
-        print::print(&format!("{}\n\n", encryption::kek_summary(answer)))?;
-    }
-    if let Command::Upgrade(_) = &options.command {
-        print::print(&format!("{}\n", upgrade::summary(answer)))?;
-    }
-    if let Command::Fat(FatCommand::Why(_)) = &options.command {
-        why::introduce(answer)?;
-    }
-    if let Command::Fat(FatCommand::WhatIf(_)) = &options.command {
-        what_if::introduce(answer)?;
-    }
-    print::text(&tables::table(&options.command, answer))?;
-    match &options.command {
-        Command::Fat(FatCommand::Why(_)) => why::conclude(answer),
-        Command::Backup(options) => backup::outcome(options),
-        _ => Ok(()),
-    }
-}
-
-/// Where a gateway on this machine answers that was told to listen at `listen`.
-fn beside_gateway(listen: Option<&str>) -> String {
-    let listen = listen.unwrap_or_default();
-    let (host, port) = listen.rsplit_once(':').unwrap_or_default();
-    let host = match host.trim_start_matches("http://") {
-        // All addresses.
-        "" | "0.0.0.0" | "[::]" => "127.0.0.1",
-        host => host,
-    };
-    let port = if port.is_empty() { DEFAULT_PORT } else { port };
-    format!("http://{host}:{port}")
 }
 
 /// Does what the command says, and answers what is to be shown.
@@ -526,22 +460,8 @@ fn policy_named(policy: &str) -> anyhow::Result<Box<RawValue>> {
 
 #[cfg(test)]
 mod tests {
-    use super::{beside_gateway, policy_named};
+    use super::policy_named;
     use crate::text_file::testing::saved;
-
-    #[test]
-    fn a_gateway_is_asked_where_it_listens() {
-        for (listen, endpoint) in [
-            (None, "http://127.0.0.1:9001"),
-            (Some("0.0.0.0:9101"), "http://127.0.0.1:9101"),
-            (Some(":9101"), "http://127.0.0.1:9101"),
-            (Some("http://[::]:9101"), "http://127.0.0.1:9101"),
-            (Some("127.0.3.1:9001"), "http://127.0.3.1:9001"),
-            (Some("[::1]:9001"), "http://[::1]:9001"),
-        ] {
-            assert_eq!(beside_gateway(listen), endpoint, "{listen:?}");
-        }
-    }
 
     #[test]
     fn a_policy_is_read_however_it_was_saved() -> anyhow::Result<()> {

@@ -2,6 +2,7 @@
 
 use super::client::Client;
 use super::{named, print};
+use crate::progress::{Measure, Progress};
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use rand::TryRngCore as _;
@@ -40,6 +41,7 @@ pub(super) async fn print(client: &Client, options: &Proof) -> anyhow::Result<Va
     };
     let (mut offset, mut version) = (0, options.version.clone());
     let (mut object, mut keys, mut missing) = (None::<Object>, BTreeMap::new(), 0);
+    let mut progress = None;
     loop {
         let at = offset.to_string();
         let mut query = named(&options.object, version.as_deref())?;
@@ -49,6 +51,13 @@ pub(super) async fn print(client: &Client, options: &Proof) -> anyhow::Result<Va
         }
         let answer = client.get("/v1/fat/proof", &query).await?;
         let answer: Answer = serde_json::from_value(answer).context("the gateway's answer is no proof")?;
+        // On a terminal the document itself shows that it goes on.
+        if !std::io::stdout().is_terminal() {
+            let all = Measure::Bytes(Some(answer.object.bytes));
+            progress
+                .get_or_insert_with(|| Progress::new("Asking vendors", all))
+                .at(offset);
+        }
         let begins = object.is_none();
         match &object {
             Some(first) => ensure!(
@@ -77,6 +86,7 @@ pub(super) async fn print(client: &Client, options: &Proof) -> anyhow::Result<Va
             None => break,
         }
     }
+    drop(progress);
     print::print(&format!("],\n\"keys\":{}}}\n", json!(keys)))?;
     if missing > 0 {
         eprintln!("Note: {missing} copies are not signed for; `ullage verify` says why.");

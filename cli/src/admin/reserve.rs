@@ -111,24 +111,11 @@ pub(super) fn summary(command: &ReserveCommand, answer: &Value) -> Option<String
     Some(words)
 }
 
-/// The entries of a list, with these sizes as people read them.
-fn in_table(entries: &Value, sizes: &[&str]) -> Value {
-    let mut entries = entries.clone();
-    for entry in entries.as_array_mut().into_iter().flatten() {
-        for size in sizes {
-            if let Some(bytes) = entry[size].as_u64() {
-                entry[size] = json!(in_words(bytes));
-            }
-        }
-    }
-    entries
-}
-
 /// The table for what a command was answered.
 pub(super) fn table(command: &ReserveCommand, answer: &Value) -> Table {
     match command {
         ReserveCommand::List => Table::rows(
-            &in_table(answer, &["bytes", "used", "left", "short"]),
+            answer,
             &[
                 ("RESERVATION", "/reservation"),
                 ("OWNER", "/owner"),
@@ -142,7 +129,7 @@ pub(super) fn table(command: &ReserveCommand, answer: &Value) -> Table {
             ],
         ),
         _ => Table::rows(
-            &in_table(&answer["vendors"], &["reserved", "leased"]),
+            &answer["vendors"],
             &[
                 ("VENDOR", "/vendor"),
                 ("NAME", "/name"),

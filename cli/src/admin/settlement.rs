@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use ullage_gateway::time::UnixMs;
 use ullage_gateway::time::written::parse_when;
-use ullage_model::units::in_words;
 
 #[derive(Debug, Args)]
 pub(super) struct Settlement {
@@ -223,11 +222,6 @@ pub(super) fn table(accounts: &Value) -> Table {
     let rows = accounts.as_array().map(Vec::as_slice).unwrap_or_default();
     let in_table = |row: &Value| {
         let mut row = row.clone();
-        for size in ["average_bytes", "written_bytes", "read_bytes"] {
-            if let Some(bytes) = row[size].as_u64() {
-                row[size] = json!(in_words(bytes));
-            }
-        }
         for money in ["price_micro", "amount_micro"] {
             if let Some(micro) = row[money].as_u64() {
                 row[money] = json!(in_currency(micro));
@@ -282,6 +276,7 @@ fn share(row: &Value) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::{Account, By, as_csv, sums, table};
+    use crate::admin::print::Numbers;
     use serde_json::{Value, json};
 
     fn account(day: &str, vendor: u64, owner: &str, device_class: &str, byte_ms: &str) -> Value {
@@ -343,7 +338,7 @@ mod tests {
 
     #[test]
     fn the_table_says_money_in_the_currency() {
-        let text = table(&accounts()).to_text();
+        let text = table(&accounts()).to_text(Numbers::InUnits);
         assert!(
             text.contains(" 1.50 ") && text.contains(" 0.005 ") && text.contains("50.00 %"),
             "{text}"

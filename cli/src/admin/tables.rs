@@ -17,14 +17,10 @@ use serde_json::Value;
 pub(super) fn table(command: &Command, answer: &Value) -> Table {
     match command {
         // Tells by itself.
-        Command::Doctor(_)
-        | Command::Checkout(_)
-        | Command::Release(_)
-        | Command::Fat(FatCommand::Proof(_)) => Table::default(),
+        Command::Doctor(_) | Command::Status | Command::Fat(FatCommand::Proof(_)) => Table::default(),
         Command::Target(_) | Command::Replication(_) => super::targets::table(answer),
         Command::Backup(_) => Table::facts(answer),
-        // The sentence stands above, the vendors have a list of their own.
-        Command::Status => Table::facts(&without(answer, &["summary", "vendors", "moves", "waiting"])),
+        Command::Checkout(_) | Command::Release(_) => super::checkout::summary(answer).1,
         Command::Fat(FatCommand::History { .. }) => Table::rows(
             answer,
             &[
@@ -146,6 +142,7 @@ pub(super) fn table(command: &Command, answer: &Value) -> Table {
                 ("FAILURES", "/failure_rate"),
                 ("IN FLIGHT", "/in_flight"),
                 ("DISCARDED", "/discarded"),
+                ("NAME", "/name"),
             ],
         ),
         Command::Settlement(_) => settlement::table(answer),
@@ -183,15 +180,21 @@ pub(super) fn table(command: &Command, answer: &Value) -> Table {
                 ("QUOTA BYTES", "/quota_bytes"),
                 ("QUOTA OBJECTS", "/quota_objects"),
             ],
-        ),
+        )
+        .with_exact("BYTES"),
         Command::Account(command) => accounts::table(command, answer),
         Command::User(UserCommand::List) => Table::rows(
             answer,
             &[("USER", "/user"), ("NAME", "/name"), ("POLICY", "/policy")],
         ),
-        Command::Key(KeyCommand::List) => {
-            Table::rows(answer, &[("ACCESS KEY", "/access_key"), ("USER", "/user")])
-        }
+        Command::Key(KeyCommand::List) => Table::rows(
+            answer,
+            &[
+                ("ACCESS KEY", "/access_key"),
+                ("USER", "/user"),
+                ("NAME", "/name"),
+            ],
+        ),
         Command::Apply(_) => apply::table(answer),
         // Its policy is a document: JSON for programs has it.
         Command::Bucket(BucketCommand::Show { .. } | BucketCommand::Quota(_)) => {

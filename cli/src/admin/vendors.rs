@@ -25,6 +25,9 @@ pub(super) enum VendorCommand {
         /// Even if a class cannot have all its copies without it.
         #[arg(long)]
         force: bool,
+        /// Wait until it is empty, and show how far it is. Ctrl+C ends only the waiting.
+        #[arg(long)]
+        wait: bool,
     },
     /// Keep a vendor after all: ends its draining and its maintenance.
     Cancel {
@@ -89,8 +92,12 @@ pub(super) async fn ask(client: &Client, command: &VendorCommand) -> anyhow::Res
                 .post(&format!("/v1/vendors/{number}/revoke"), &json!({}))
                 .await
         }
-        VendorCommand::Drain { vendor, force } => {
-            tell(client, vendor, "drain", &json!({ "forced": force })).await
+        VendorCommand::Drain { vendor, force, wait } => {
+            let began = tell(client, vendor, "drain", &json!({ "forced": force })).await?;
+            match wait {
+                true => super::drain::wait(client, &began).await,
+                false => Ok(began),
+            }
         }
         VendorCommand::Cancel { vendor } => tell(client, vendor, "cancel", &json!({})).await,
         VendorCommand::Maintenance { vendor, for_ms } => {
@@ -195,7 +202,7 @@ fn check_empty(vendors: &Value, prefix: &str, from: u64) -> anyhow::Result<Value
     )
 }
 
-/// The list as people read it: sizes in words, and removed vendors only if `all` are asked for.
+/// The list as people read it: removed vendors only if `all` are asked for.
 pub(super) fn shown(vendors: &Value, all: bool) -> Value {
     let rows = vendors.as_array().map(Vec::as_slice).unwrap_or_default();
     let rows = rows.iter().filter(|row| all || !is_removed(row));
@@ -203,14 +210,6 @@ pub(super) fn shown(vendors: &Value, all: bool) -> Value {
         let mut row = row.clone();
         if !row["leaving"].is_null() {
             row["plan"] = json!("leaving");
-        }
-        let of_room = ["free", "reserved", "leased", "used", "erasing"].map(|state| format!("/room/{state}"));
-        for at in of_room.iter().map(String::as_str).chain(["/quarantined_bytes"]) {
-            if let Some(cell) = row.pointer_mut(at)
-                && let Some(bytes) = cell.as_u64()
-            {
-                *cell = json!(in_words(bytes));
-            }
         }
         row
     };
@@ -271,17 +270,13 @@ mod tests {
     }
 
     #[test]
-    fn the_table_leaves_out_removed_vendors_and_says_sizes_in_words() {
+    fn the_table_leaves_out_removed_vendors() {
         let mut leaving = vendor(2, "b", "alive", 5 << 20, 0);
         leaving["leaving"] = json!("it may end now");
         let vendors = json!([vendor(1, "a", "revoked", 0, 0), leaving]);
         let table = shown(&vendors, false);
         assert_eq!(table.as_array().map(Vec::len), Some(1));
         assert_eq!(table[0]["plan"], "leaving");
-        assert_eq!(
-            (&table[0]["room"]["used"], &table[0]["room"]["free"]),
-            (&json!("5.0 MiB"), &json!("3.0 GiB"))
-        );
         assert_eq!(shown(&vendors, true).as_array().map(Vec::len), Some(2));
     }
 }

@@ -3,9 +3,10 @@
 use super::classes::Bounds;
 use super::client::Client;
 use super::print::{self, Table};
+use crate::progress;
 use clap::Args;
 use serde_json::{Value, json};
-use ullage_model::units::{in_words, money};
+use ullage_model::units::money;
 
 #[derive(Debug, Args)]
 pub(super) struct WhatIf {
@@ -64,7 +65,7 @@ pub(super) async fn ask(client: &Client, asked: &WhatIf) -> anyhow::Result<Value
         .iter()
         .filter_map(|(name, value)| Some((*name, value.as_deref().filter(|value| !value.is_empty())?)))
         .collect();
-    client.get("/v1/fat/what-if", &said).await
+    progress::during("Working it out", client.get("/v1/fat/what-if", &said)).await
 }
 
 /// Prints the sentences that stand above the table.
@@ -79,15 +80,12 @@ pub(super) fn introduce(answer: &Value) -> anyhow::Result<()> {
 
 /// A row per vendor.
 pub(super) fn table(answer: &Value) -> Table {
-    let bytes = |value: &Value| match value.as_u64() {
-        None | Some(0) => Value::Null,
-        Some(bytes) => json!(in_words(bytes)),
-    };
+    let bytes = |value: &Value| value.as_u64().filter(|bytes| *bytes > 0);
     let row = |vendor: &Value| {
         let cost = vendor["month_micro"].as_u64().filter(|micro| *micro > 0);
         json!({
             "name": vendor["name"], "region": vendor["region"], "zone": vendor["zone"], "price": vendor["price"],
-            "room": bytes(&vendor["room"]), "cost": cost.map(money), "moved": bytes(&vendor["moved"]),
+            "room_bytes": bytes(&vendor["room"]), "cost": cost.map(money), "moved_bytes": bytes(&vendor["moved"]),
             "refused": vendor["refused"],
         })
     };
@@ -99,9 +97,9 @@ pub(super) fn table(answer: &Value) -> Table {
             ("REGION", "/region"),
             ("ZONE", "/zone"),
             ("PRICE", "/price"),
-            ("WOULD HOLD", "/room"),
+            ("WOULD HOLD", "/room_bytes"),
             ("COST A MONTH", "/cost"),
-            ("MOVED THERE", "/moved"),
+            ("MOVED THERE", "/moved_bytes"),
             ("WHY NOT", "/refused"),
         ],
     )

@@ -4,13 +4,14 @@
 //! DIR/lock            held while a process serves the store
 //! DIR/store.toml      vendors, devices and capacity as settled by the first start
 //! DIR/credentials     root keys (AWS credentials-file format, profile default), mode 0600
+//! DIR/endpoint.toml   admin address and region of the last start, for `ullage admin --data`
 //! DIR/kek             key-encryption key, 64 hexadecimal digits, mode 0600
 //! DIR/metad/          the metadata service
 //! DIR/vendors/vN/     vendor N: its agent's data, and its devices in dM/
 //! ```
 
 use super::settings::{DEVICE_BYTES_MIN, DEVICES_PER_VENDOR, Settings, VENDORS};
-use crate::admin::{CREDENTIALS_FILE, Credentials};
+use crate::admin::{CREDENTIALS_FILE, Credentials, ENDPOINT_FILE, Served};
 use crate::keygen::{write_private, write_secret};
 use crate::{BadConfiguration, text_file};
 use anyhow::Context;
@@ -83,6 +84,15 @@ impl Layout {
             credentials,
             _lock: lock,
         })
+    }
+
+    /// Notes where the store is served, for `ullage admin --data`.
+    ///
+    /// # Errors
+    /// When the file cannot be written.
+    pub fn note(&self, served: &Served) -> anyhow::Result<()> {
+        let text = toml::to_string(served).context("cannot write the address as TOML")?;
+        replace(&self.root.join(ENDPOINT_FILE), &text)
     }
 
     /// The metadata service's directory.
@@ -161,6 +171,8 @@ fn refuse_foreign(root: &Path) -> anyhow::Result<()> {
         "credentials",
         "credentials.new",
         "store.new",
+        ENDPOINT_FILE,
+        "endpoint.new",
         "lost+found",
     ];
     for entry in entries {

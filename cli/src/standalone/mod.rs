@@ -7,7 +7,8 @@ mod services;
 mod settings;
 mod vendor_metrics;
 
-use crate::admin::Credentials;
+use crate::admin::{Credentials, beside_gateway};
+use crate::escape;
 use anyhow::Context;
 use layout::Layout;
 use services::Services;
@@ -55,16 +56,18 @@ fn greet(settings: &Settings, layout: &Layout, services: &Services) {
         access_key,
         secret_key,
     } = &layout.credentials;
-    let data = settings.data.display();
+    let data = escape::for_shell(&settings.data.to_string_lossy());
     let (s3, admin) = (services.s3_address(), services.admin_address());
     let s3 = match &settings.tls {
         (Some(_), _) => format!("https://{s3}"),
         _ => format!("http://{s3}"),
     };
-    let program = std::env::args().next().unwrap_or_else(|| "ullage".to_owned());
+    let program = crate::program();
+    let console = beside_gateway(Some(&admin.to_string()));
     println!(
         "S3 endpoint   {s3}   (region {})\n\
          admin         http://{admin}   (/metrics, /health/ready)\n\
+         console       {console}/console/   (sign in with these keys)\n\
          access key    {access_key}\n\
          secret key    {secret_key}\n\n\
          Try:\n  \
@@ -72,7 +75,7 @@ fn greet(settings: &Settings, layout: &Layout, services: &Services) {
          aws --endpoint-url {s3} s3 mb s3://cellar\n  \
          echo hello | aws --endpoint-url {s3} s3 cp - s3://cellar/hello\n  \
          aws --endpoint-url {s3} s3 ls s3://cellar\n  \
-         {program} admin --endpoint http://{admin} --data {data} status",
+         {program} admin --data {data}",
         settings.region, settings.region,
     );
 }

@@ -5,6 +5,7 @@ use super::in_process::{DirectAgents, DirectMetad};
 use super::layout::Layout;
 use super::settings::Settings;
 use super::vendor_metrics::VendorMetrics;
+use crate::admin::Served;
 use crate::{BadConfiguration, process_metrics};
 use anyhow::{Context, bail};
 use prometheus::Registry;
@@ -66,6 +67,10 @@ impl Services {
             admin: listen("--admin-listen", settings.admin_listen)?,
         };
         let addresses = (listeners.s3.local_addr()?, listeners.admin.local_addr()?);
+        layout.note(&Served {
+            admin_listen: addresses.1.to_string(),
+            region: settings.region.clone(),
+        })?;
         let tls = settings
             .gateway()
             .tls()

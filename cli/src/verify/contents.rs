@@ -1,5 +1,6 @@
 //! Whether a file is what vendors hold: it is encrypted again as the object was, and its digests are compared.
 
+use crate::progress::{Measure, Progress};
 use anyhow::{Context as _, ensure};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -44,6 +45,7 @@ pub(super) fn compare<'a>(
         .with_context(|| format!("cannot read {name}"))?
         .len();
     ensure!(length == bytes, "{name} has {length} bytes, the object {bytes}");
+    let file = Progress::new("Comparing", Measure::Bytes(Some(bytes))).reading(file);
     let (mut file, mut compared) = (BufReader::new(file), Compared::default());
     let mut filling: Option<Filling<'_>> = None;
     for span in spans {

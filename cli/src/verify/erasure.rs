@@ -195,6 +195,7 @@ fn words(document: &Document) -> String {
         .as_ref()
         .map(|id| format!(", version {id}"))
         .unwrap_or_default();
+    let key = crate::escape::line(key);
     let mut words = format!(
         "{bucket}/{key}{version}, etag {etag}, {bytes} bytes, released {released} from cluster {cluster}\n"
     );

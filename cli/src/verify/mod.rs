@@ -11,7 +11,7 @@ use crate::text_file;
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use erasure::Receipts;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use storage::Proof;
 
@@ -27,6 +27,9 @@ pub struct Options {
     /// The number that the proof was asked for with, if you gave one: older proofs are refused.
     #[arg(long, value_name = "64 HEX DIGITS")]
     nonce: Option<String>,
+    /// Print JSON for programs.
+    #[arg(long)]
+    json: bool,
 }
 
 /// A document, if it is one, with its kind and the version of its layout.
@@ -45,19 +48,23 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     let name = options.document.display();
     let nothing = || format!("{name} proves nothing");
     let (document, kind, version) = read(&options.document)?;
+    let mut answer = json!({ "kind": kind, "summary": null, "compared": null });
+    let mut tell = |field: &str, words: &str| match options.json {
+        true => answer[field] = words.into(),
+        false => println!("{words}"),
+    };
     match (kind.as_deref(), version) {
         (Some("storage proof"), Some(1)) => {
             let proof = Proof::verified(document, options.nonce.as_deref()).with_context(nothing)?;
-            println!("{}", proof.words());
+            tell("summary", &proof.words());
             if let Some(file) = &options.with {
-                println!("{}", proof.compared(file)?);
+                tell("compared", &proof.compared(file)?);
             }
-            Ok(())
         }
         (Some("erasure receipts"), Some(1)) => {
             ensure!(options.nonce.is_none(), "--nonce is for storage proofs");
             let receipts = Receipts::verified(document).with_context(nothing)?;
-            println!("{}", receipts.words());
+            tell("summary", &receipts.words());
             if let Some(path) = &options.with {
                 let (proof, kind, _) = read(path)?;
                 let name = path.display();
@@ -66,9 +73,8 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
                     "{name} is no storage proof, with which erasure receipts are compared"
                 );
                 let proof = Proof::verified(proof, None).with_context(|| format!("{name} proves nothing"))?;
-                println!("{}", receipts.compared(&proof)?);
+                tell("compared", &receipts.compared(&proof)?);
             }
-            Ok(())
         }
         (Some(kind @ ("storage proof" | "erasure receipts")), version) => {
             let version = version.map_or_else(|| "no".to_owned(), |version| version.to_string());
@@ -76,4 +82,8 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
         }
         _ => bail!("{name} is neither a storage proof nor a document of erasure receipts"),
     }
+    if options.json {
+        println!("{answer:#}");
+    }
+    Ok(())
 }

@@ -282,6 +282,7 @@ impl Found {
             cluster,
             nonce,
         } = object;
+        let key = crate::escape::line(key);
         let mut words =
             format!("{bucket}/{key}, version {version}, etag {etag}, {bytes} bytes, in cluster {cluster}\n");
         if let Some((first, last)) = self.times {

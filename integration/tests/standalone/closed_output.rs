@@ -27,6 +27,8 @@ async fn no_command_minds_that_nobody_reads() -> anyhow::Result<()> {
     };
     let own = |words: &[&str]| -> Vec<String> { words.iter().map(|word| (*word).to_owned()).collect() };
     for words in [
+        with(&[]),
+        own(&["completion", "zsh"]),
         with(&["status"]),
         with(&["vendor", "list"]),
         with(&["class", "set", "LARGE", "--copies", "9"]),

@@ -8,6 +8,7 @@ mod bad_input;
 mod bit_flip;
 mod chart;
 mod closed_output;
+mod command_line;
 mod config;
 mod crash;
 mod cut_off;

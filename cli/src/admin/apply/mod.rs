@@ -4,8 +4,9 @@
 mod document;
 mod plan;
 
-use super::client::{Client, Refused};
+use super::client::{Client, Refused, Unreachable};
 use super::print::Table;
+use crate::progress::{Measure, Progress};
 use clap::Args;
 use document::Document;
 use reqwest::StatusCode;
@@ -36,15 +37,16 @@ pub(super) struct Apply {
 pub(super) async fn apply(client: &Client, options: &Apply) -> anyhow::Result<Value> {
     let document = Document::read(&options.file)?;
     let deadline = Instant::now() + Duration::from_secs(options.wait_s);
-    let (mut changes, mut conflicts, mut waits) = (Vec::new(), 0, false);
+    let (mut changes, mut conflicts, mut waits) = (Vec::new(), 0, None);
     while let Err(error) = attempt(client, &document, options.dry_run, &mut changes).await {
         match Obstacle::of(&error) {
             Obstacle::Conflict if conflicts < CONFLICTS_MAX => conflicts += 1,
             Obstacle::Away if Instant::now() + PAUSE < deadline => {
-                if !waits {
+                let progress = waits.get_or_insert_with(|| {
                     eprintln!("Waiting for the store: {}", crate::told(&error));
-                }
-                waits = true;
+                    Progress::new("Waiting", Measure::Time)
+                });
+                progress.at(0);
                 tokio::time::sleep(PAUSE).await;
             }
             _ => return Err(error),
@@ -88,7 +90,7 @@ impl Obstacle {
         match error.downcast_ref::<Refused>().map(|refused| refused.status) {
             Some(StatusCode::CONFLICT) => Self::Conflict,
             Some(status) if status.is_server_error() => Self::Away,
-            None if error.is::<reqwest::Error>() => Self::Away,
+            None if error.is::<Unreachable>() || error.is::<reqwest::Error>() => Self::Away,
             _ => Self::Lasting,
         }
     }

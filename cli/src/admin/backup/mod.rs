@@ -7,8 +7,8 @@ mod name;
 use super::client::Client;
 use super::interrupt::Interrupts;
 use super::print;
-use super::progress::Progress;
 use crate::BadConfiguration;
+use crate::progress::{Measure, Progress};
 use anyhow::{Context, anyhow, bail};
 use bucket::Bucket;
 use bytes::Bytes;
@@ -140,7 +140,7 @@ pub(super) async fn make(client: &Client, options: &Backup) -> anyhow::Result<Va
     let mut place = Place::open(target, &header).await?;
     let mut interrupts = Interrupts::listen()?;
     let mut tail = Tail::default();
-    let mut progress = Progress::default();
+    let mut progress = Progress::new("Saving", Measure::Bytes(None));
     let written = async {
         let mut piece = Some(Bytes::from(first));
         while let Some(bytes) = piece {
@@ -156,7 +156,7 @@ pub(super) async fn make(client: &Client, options: &Backup) -> anyhow::Result<Va
         written = written => written,
         () = interrupts.next() => Err(anyhow!("interrupted")),
     };
-    progress.end();
+    drop(progress);
     let name = match written {
         Ok(name) => name,
         Err(error) => {
@@ -198,6 +198,9 @@ fn verify(path: &Path) -> anyhow::Result<Value> {
         return Err(BadConfiguration(words).into());
     }
     let file = File::open(path).with_context(|| format!("cannot open {}", named()))?;
+    let bytes = file.metadata().with_context(named)?.len();
+    // A pipe has no length.
+    let file = Progress::new("Verifying", Measure::Bytes((bytes > 0).then_some(bytes))).reading(file);
     let reader = Reader::open(BufReader::with_capacity(1 << 20, file)).with_context(named)?;
     let (header, summary) = reader.verify().with_context(named)?;
     let mut answer = described(&named(), &header, summary.bytes);

@@ -9,8 +9,8 @@ mod tests;
 
 use super::client::Client;
 use super::doctor;
-use super::progress::Progress;
 use crate::BadConfiguration;
+use crate::progress::{Measure, Progress};
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use place::{Found, Note, Place};
@@ -187,7 +187,7 @@ async fn fill(store: &Store, offered: &Offered, mut part: &File) -> anyhow::Resu
     if have > note.bytes {
         return Ok(Arrived::Damaged);
     }
-    let (mut progress, mut tries) = (Progress::of(note.bytes), 0);
+    let (mut progress, mut tries) = (Progress::new("Fetching", Measure::Bytes(Some(note.bytes))), 0);
     while have < note.bytes {
         let before = have;
         let mut come = async || -> anyhow::Result<()> {
@@ -205,11 +205,9 @@ async fn fill(store: &Store, offered: &Offered, mut part: &File) -> anyhow::Resu
         tries = if have > before { 0 } else { tries + 1 };
         match came {
             Err(error) if store::is(&error, "PreconditionFailed") || store::is(&error, "NoSuchKey") => {
-                progress.end();
                 return Ok(Arrived::Replaced);
             }
             Err(error) if tries >= TRIES || !store::may_try_again(&error) => {
-                progress.end();
                 return Err(error.context(format!(
                     "{have} of {} bytes are here, and nothing was released; the same command goes on",
                     note.bytes
@@ -219,7 +217,6 @@ async fn fill(store: &Store, offered: &Offered, mut part: &File) -> anyhow::Resu
             Ok(()) => {}
         }
     }
-    progress.end();
     let digest = digest.finish();
     let is_right = |told: &String| [digest.to_base64(), hex::encode(digest.bytes())].contains(told);
     match offered.digest.as_ref().is_none_or(is_right) {
@@ -239,6 +236,7 @@ fn hasher(note: &Note) -> anyhow::Result<ChecksumHasher> {
 /// Reads a file through; how many bytes it has.
 fn read_into(mut file: &File, digest: &mut ChecksumHasher) -> anyhow::Result<u64> {
     file.rewind()?;
+    let mut file = Progress::new("Checking", Measure::Bytes(Some(file.metadata()?.len()))).reading(file);
     let (mut bytes, mut all) = (vec![0; READ_BYTES], 0);
     loop {
         match file.read(&mut bytes).context("cannot read what has arrived")? {

@@ -5,6 +5,7 @@ use super::place;
 use super::store::Store;
 use crate::admin::client::Client;
 use crate::admin::print::Table;
+use crate::progress::{Measure, Progress};
 use crate::text_file;
 use anyhow::{Context as _, bail};
 use clap::Subcommand;
@@ -67,17 +68,19 @@ pub(super) async fn wait(
             "the store knows no release {id} of {bucket}/{key}: was it more than 30 days ago, or another user's?"
         )
     };
-    let mut told = false;
+    let mut progress = None::<Progress>;
     loop {
         let state = store.state(bucket, key, id).await?.with_context(unknown)?;
         if state["state"] == "done" || !without_end && began.elapsed() > PATIENCE {
             break;
         }
-        if !told && began.elapsed() > PAUSE {
+        if let Some(progress) = &mut progress {
+            progress.at(0);
+        } else if began.elapsed() > PAUSE {
             eprintln!(
                 "{bucket}/{key} is released. Its vendors are erasing their copies, some 20 seconds as a rule …"
             );
-            told = true;
+            progress = Some(Progress::new("Waiting for receipts", Measure::Time));
         }
         tokio::time::sleep(PAUSE).await;
     }

@@ -5,10 +5,10 @@ use std::error::Error;
 
 /// Something that is wrong.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Fault {
-    pub(super) what: String,
+pub(in crate::admin) struct Fault {
+    pub(in crate::admin) what: String,
     /// What to do.
-    pub(super) remedy: String,
+    pub(in crate::admin) remedy: String,
 }
 
 impl Fault {
@@ -91,7 +91,7 @@ fn place(url: &Url) -> String {
 }
 
 /// Why a request failed, the innermost causes only: the outer ones repeat what was to be done.
-fn causes(error: &reqwest::Error) -> String {
+pub(in crate::admin) fn causes(error: &reqwest::Error) -> String {
     if error.is_timeout() {
         return "the time is over".to_owned();
     }

@@ -1,9 +1,9 @@
 //! `ullage admin doctor`: asks how the store does, then stores objects as S3's clients do, reads them back and deletes
 //! them. It says in words what is wrong and what to do, and leaves nothing behind.
 
-mod fault;
+pub(super) mod fault;
 pub(super) mod s3;
-mod store;
+pub(super) mod store;
 mod trial;
 
 use super::client::Client;

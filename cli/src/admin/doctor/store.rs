@@ -155,7 +155,7 @@ fn room(status: &Value, report: &mut Report) -> anyhow::Result<()> {
 }
 
 /// What a class lacks to have all its copies, if anything.
-fn lacks(class: &Value, vendors: &[Value]) -> Option<Fault> {
+pub(in crate::admin) fn lacks(class: &Value, vendors: &[Value]) -> Option<Fault> {
     let number = |name: &str| class[name].as_u64().unwrap_or_default();
     let text = |name: &str| class[name].as_str().filter(|text| !text.is_empty());
     let (name, copies, zones) = (text("name")?, number("copies"), number("zones"));

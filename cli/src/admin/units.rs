@@ -1,0 +1,84 @@
+//! Numbers of the admin API as people read them. A field's name says its unit.
+
+use serde_json::Value;
+use ullage_gateway::time::UnixMs;
+use ullage_model::units::in_words;
+
+/// Fields that count bytes though their names do not end in `_bytes`.
+const SIZES: &[&str] = &[
+    "bytes", "capacity", "erasing", "free", "leased", "left", "length", "locked", "offset", "reserved",
+    "settled", "short", "used",
+];
+
+/// The number in the field at `path` (`/room/free`, `room.free`) with its unit; `None` if it has none.
+pub(super) fn in_units(path: &str, value: &Value) -> Option<String> {
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "the gateway rounds what it measures"
+    )]
+    let number = value
+        .as_u64()
+        .or_else(|| value.as_f64().map(|real| real as u64))?;
+    let field = path.rsplit(['/', '.']).next()?;
+    Some(match (field, field.rsplit('_').next()?) {
+        ("created_ms", _) => UnixMs(number).iso8601(),
+        ("bytes_per_second", _) => format!("{}/s", in_words(number)),
+        ("failure_rate", _) => format!("{:.0} %", value.as_f64()? * 100.0),
+        (_, "us") => duration(number),
+        (_, "ms") => duration(number.saturating_mul(1000)),
+        (_, "s") => duration(number.saturating_mul(1_000_000)),
+        (_, last) if last == "bytes" || SIZES.contains(&field) => in_words(number),
+        _ => return None,
+    })
+}
+
+/// A column's head without the unit, which its cells say.
+pub(super) fn head(exact: &str) -> &str {
+    match exact.rsplit_once(' ') {
+        Some(("MAX", "ms")) => "MAX LATENCY",
+        Some((name, "s" | "ms" | "us")) => name,
+        _ => exact,
+    }
+}
+
+/// In the greatest unit that it fills, rounded down, with a tenth where there is one digit.
+fn duration(us: u64) -> String {
+    const UNITS: [(u64, &str); 6] = [
+        (86_400_000_000, "d"),
+        (3_600_000_000, "h"),
+        (60_000_000, "min"),
+        (1_000_000, "s"),
+        (1000, "ms"),
+        (1, "us"),
+    ];
+    let Some((length, unit)) = UNITS.into_iter().find(|(length, _)| us >= *length) else {
+        return "0 s".to_owned();
+    };
+    match (us / length, us % length * 10 / length) {
+        (whole @ ..10, tenths @ 1..) => format!("{whole}.{tenths} {unit}"),
+        (whole, _) => format!("{whole} {unit}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::in_units;
+    use serde_json::json;
+
+    #[test]
+    fn a_field_s_name_says_its_unit() {
+        for (path, value, words) in [
+            ("/room/free", json!(3_u64 << 30), Some("3.0 GiB")),
+            ("/bytes_per_second", json!(2048.0), Some("2.0 KiB/s")),
+            ("/rtt_us", json!(999.0), Some("999 us")),
+            ("/left_ms", json!(59_999), Some("59 s")),
+            ("lifecycle.day_ms", json!(86_400_000), Some("1 d")),
+            ("/ago_s", json!(5400), Some("1.5 h")),
+            ("/ago_s", json!(0), Some("0 s")),
+            ("/quota_bytes", json!(null), None),
+            ("/sessions", json!(5000), None),
+        ] {
+            assert_eq!(in_units(path, &value).as_deref(), words, "{path}");
+        }
+    }
+}
