@@ -30,6 +30,10 @@ units=docs/examples/cluster/systemd
 services=(metad gateway vendor-agent)
 timed=(ullage-backup.service ullage-backup.timer)
 
+for shell in bash zsh fish; do
+    "$binary" completion "$shell" >"$work/completion.$shell"
+done
+
 # fill ROOT PREFIX ETC DOC: the files of both packages. The units say where the program is.
 fill() {
     local root=$1 prefix=$2 etc=$3 doc=$4 service unit
@@ -43,6 +47,9 @@ fill() {
     for unit in "${timed[@]}"; do
         install -D -m 644 "packaging/units/$unit" "$root/$prefix/lib/systemd/system/$unit"
     done
+    install -D -m 644 "$work/completion.bash" "$root/$prefix/share/bash-completion/completions/ullage.bash"
+    install -D -m 644 "$work/completion.zsh" "$root/$prefix/share/zsh/site-functions/_ullage"
+    install -D -m 644 "$work/completion.fish" "$root/$prefix/share/fish/vendor_completions.d/ullage.fish"
     install -D -m 644 -t "$root/$doc" LICENSE "$work/LICENSES-OF-LIBRARIES" CHANGELOG.md packaging/README.md
 }
 
@@ -60,6 +67,8 @@ root=$work/deb
 fill "$root" usr etc/ullage usr/share/doc/ullage
 sed -i 's|/usr/local/bin/ullage|/usr/bin/ullage|' "$root"/usr/lib/systemd/system/*.service
 mv "$root/usr/share/doc/ullage/LICENSE" "$root/usr/share/doc/ullage/copyright"
+# Debian's zsh has site-functions below /usr/local only.
+mv "$root/usr/share/zsh/site-functions" "$root/usr/share/zsh/vendor-completions"
 install -D -m 755 -t "$root/DEBIAN" packaging/debian/*
 (cd "$root" && find etc -type f -printf '/%p\n' | sort) >"$root/DEBIAN/conffiles"
 

@@ -72,6 +72,12 @@ async fn an_unpacked_package_runs_a_store() -> anyhow::Result<()> {
         .args([&tar, Path::new("--file"), tarball]))?;
     let (of_deb, of_tar) = (files(&deb), files(&tar));
     assert!(of_deb == of_tar, "{:?} and {:?}", of_deb.keys(), of_tar.keys());
+    for completion in ["ullage.bash", "_ullage", "ullage.fish"] {
+        assert!(
+            String::from_utf8_lossy(&of_deb[completion]).contains("what-if"),
+            "{completion}"
+        );
+    }
     let licenses = of_deb
         .get("LICENSES-OF-LIBRARIES")
         .context("no licences of libraries")?;
