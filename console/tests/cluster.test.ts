@@ -163,7 +163,7 @@ test("the command of an invitation, pasted into a shell, makes a vendor join", (
   visit(cluster, "#/vendors", async (page) => {
     const host = cluster.newHost();
     const zone = `-it's "$(echo new)"`;
-    await activate(button(page, "Invite a vendor"));
+    await activate(button(page, "Invite vendor"));
     const form = {
       // Another vendor's number.
       Name: " 1 ",
@@ -219,12 +219,13 @@ test("a what-if foretells a drain; drain and maintenance can be ended", async ()
     await activate(button(page, "Drain"));
     await submit(page, "Start drain");
     await go(page, `#/map?${OBJECT}`);
-    await tile(page, vendor).and(page.locator(":not(.lit)")).waitFor();
+
     await card(page, "History")
       .getByText(/Copied from .*\(drain\)/)
       .first()
       .waitFor();
     await eventually(async () => assert.equal(held(await chunks(), vendor), 0));
+    await checkLit(page);
     await go(page, `#/vendors/${vendor.vendor}`);
     await submit(page, "End drain");
     assert.equal(await plan(), "stay");
@@ -284,7 +285,7 @@ test("a standalone store invites nobody, and offers to force a removal only afte
   await visit(store, "#/map?bucket=cellar&key=note", async (page) => {
     await page.getByText("No vendor has a part of it").waitFor();
     await go(page, "#/vendors");
-    await activate(button(page, "Invite a vendor"));
+    await activate(button(page, "Invite vendor"));
     await page.getByText("This is a standalone store").waitFor();
     await go(page, "#/map?bucket=cellar&key=photo&view=table");
     await activate(page.getByRole("row", { name: "Holds 1 chunk" }).getByRole("link").first());

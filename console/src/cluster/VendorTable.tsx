@@ -29,18 +29,21 @@ const COLUMNS: Column<Vendor>[] = [
       </>
     ),
   },
-  {
-    title: "Round trip",
-    kind: "number",
-    cell: ({ state, path }) => formatMicroseconds(state === "alive" ? path?.rtt_us : null),
-  },
 ];
 
+const ROUND_TRIP: Column<Vendor> = {
+  title: "Round trip",
+  kind: "number",
+  cell: ({ state, path }) => formatMicroseconds(state === "alive" ? path?.rtt_us : null),
+};
+
 export function VendorTable(props: { vendors: Vendor[]; more?: Column<Vendor>[]; pageSize?: number }) {
+  // A standalone store probes no paths.
+  const measured = props.vendors.some((it) => it.path?.rtt_us) ? [ROUND_TRIP] : [];
   return (
     <Table
       label="Vendors"
-      columns={[...COLUMNS, ...(props.more ?? [])]}
+      columns={[...COLUMNS, ...measured, ...(props.more ?? [])]}
       rows={props.vendors}
       rowKey={(it) => it.vendor}
       pageSize={props.pageSize}
@@ -68,9 +71,10 @@ export function ConditionBadge({ vendor }: { vendor: Vendor }) {
 
 export function Place({ vendor: { region, zone } }: { vendor: Vendor }) {
   if (!region && !zone) return <span class="muted">No region or zone</span>;
+  if (!region || !zone) return <Name value={region || zone} />;
   return (
     <>
-      <Name value={region || "–"} /> / <Name value={zone || "–"} />
+      <Name value={region} /> / <Name value={zone} />
     </>
   );
 }

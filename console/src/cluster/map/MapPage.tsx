@@ -136,7 +136,7 @@ function Views({
           <div>
             <RoomLegend room={cluster.status.room} />
             <p class="hint">
-              Times are round trips from this gateway.
+              {vendors.some((it) => it.path?.rtt_us) && "Times are round trips from this gateway."}
               {map.arrows.length > 0 &&
                 (map.overlay.gains.size
                   ? " Arrows show where copies would go."

@@ -9,7 +9,7 @@ import { REFRESH_MS, useCluster } from "../load";
 import { MovesCard } from "../Moves";
 import { sum } from "../progress";
 import { RoomBar, RoomLegend } from "../Room";
-import type { MetadataNode, Room, Status } from "../types";
+import type { MetadataNode, Room, Status, Vendor } from "../types";
 import { VendorTable } from "../VendorTable";
 import { compareNames, urgentFirst } from "../vendor";
 import { isSilent } from "./findings";
@@ -36,7 +36,9 @@ export function OverviewPage() {
           <>
             <div class="halves">
               <RoomCard room={cluster.status.room} />
-              {cluster.status.chunks && <ChunksCard chunks={cluster.status.chunks} />}
+              {cluster.status.chunks && (
+                <ChunksCard chunks={cluster.status.chunks} vendors={cluster.vendors} />
+              )}
             </div>
             <TrafficCard />
             <div class="halves">
@@ -50,7 +52,14 @@ export function OverviewPage() {
                 <Loaded resource={nodes}>{({ members }) => <NodeTable nodes={members} />}</Loaded>
               </Card>
             </div>
-            <Card title="Vendors" actions={<a href={href(["map"])}>See them on the map</a>}>
+            <Card
+              title="Vendors"
+              actions={
+                <a class="button small" href={href(["map"])}>
+                  Show on the map
+                </a>
+              }
+            >
               <VendorTable vendors={urgentFirst(cluster.vendors)} pageSize={VENDORS_SHOWN} />
             </Card>
           </>
@@ -73,7 +82,8 @@ function RoomCard({ room }: { room: Room }) {
   );
 }
 
-function ChunksCard({ chunks }: { chunks: NonNullable<Status["chunks"]> }) {
+function ChunksCard({ chunks, vendors }: { chunks: NonNullable<Status["chunks"]>; vendors: Vendor[] }) {
+  const countsOnSilent = vendors.some((it) => it.state !== "alive" && it.plan !== "given up");
   const parts = [
     { value: chunks.full, label: "with all copies", color: "var(--used)" },
     { value: chunks.degraded, label: "short of a copy", color: "var(--leased)" },
@@ -84,8 +94,8 @@ function ChunksCard({ chunks }: { chunks: NonNullable<Status["chunks"]> }) {
   return (
     <Card title="Chunks">
       <p class="muted">
-        <span class="figure">{formatCount(total)}</span> stored; a silent vendor's copies count until it is
-        given up
+        <span class="figure">{formatCount(total)}</span> stored
+        {countsOnSilent && "; copies at silent vendors still count here"}
       </p>
       <Meter label={`${chunks.full} of ${total} have all their copies`} max={total} parts={parts} />
       <ul class="legend">

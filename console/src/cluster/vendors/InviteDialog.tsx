@@ -52,7 +52,7 @@ export function InviteDialog(props: Props) {
   // The one metadata node of a standalone store has no address that a vendor could call.
   if (!nodes.data || nodes.data.members.some((it) => it.address)) return <InviteForm {...props} />;
   return (
-    <Dialog title="Invite a vendor" onClose={props.onClose}>
+    <Dialog title="Invite vendor" onClose={props.onClose}>
       <Notice>
         This is a standalone store: it has the vendors that it was started with. Other servers can join only a
         cluster.
@@ -81,7 +81,7 @@ function InviteForm({ vendors, onClose }: Props) {
   return (
     <FormDialog
       wide
-      title="Invite a vendor"
+      title="Invite vendor"
       action="Create invitation"
       onSubmit={invite}
       onClose={() => (made.current ? setShown(made.current) : onClose())}

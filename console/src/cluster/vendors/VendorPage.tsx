@@ -52,7 +52,14 @@ export function VendorPage({ id }: { id: string }) {
 function Details({ vendor }: { vendor: Vendor }) {
   return (
     <>
-      <Card title="Room" actions={<a href={href(["map"], { vendor: vendor.vendor })}>See it on the map</a>}>
+      <Card
+        title="Room"
+        actions={
+          <a class="button small" href={href(["map"], { vendor: vendor.vendor })}>
+            Show on the map
+          </a>
+        }
+      >
         <RoomBar room={vendor.room} />
         <RoomLegend room={vendor.room} />
       </Card>

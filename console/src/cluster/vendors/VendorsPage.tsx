@@ -23,7 +23,7 @@ function VendorList() {
     <>
       <PageHeader title="Vendors" description="The servers that offer room and keep the copies.">
         <Button kind="primary" icon="plus" disabled={!cluster.data} onClick={() => setInviting(true)}>
-          Invite a vendor
+          Invite vendor
         </Button>
       </PageHeader>
       <Loaded resource={cluster}>
