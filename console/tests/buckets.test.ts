@@ -33,7 +33,7 @@ test("a bucket is created, listed with its usage, emptied and deleted", async ()
     await page.getByLabel("Keep versions").check();
     await complete(page, "Create", { Name: " photos " });
     await see(page, "This bucket is empty");
-    await press(page, "New folder");
+    await press(page, "Create folder");
     await complete(page, "Create", { Name: "2026" });
     await see(page, "This folder is empty");
 

@@ -53,7 +53,7 @@ export function BucketList() {
   ];
   return (
     <>
-      <PageHeader title="Buckets">
+      <PageHeader title="Buckets" description="Where objects are kept. Open one to browse, upload and share.">
         {!root && <Button onClick={() => setDialog("open")}>Open by name</Button>}
         <Button kind="primary" icon="plus" onClick={() => setDialog("create")}>
           Create bucket
@@ -71,7 +71,7 @@ export function BucketList() {
             {(all) => (
               <>
                 <div class="row bucket-tools">
-                  <SearchField label="Find a bucket" value={filter} onChange={setFilter} />
+                  <SearchField label="Filter buckets" value={filter} onChange={setFilter} />
                 </div>
                 <Table
                   label="Buckets"

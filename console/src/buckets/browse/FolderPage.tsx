@@ -20,7 +20,7 @@ export function FolderPage({ view }: { view: View }) {
   return (
     <>
       <BucketHeader bucket={bucket} tab="objects">
-        <Button onClick={() => setCreating(true)}>New folder</Button>
+        <Button onClick={() => setCreating(true)}>Create folder</Button>
         <UploadControls bucket={bucket} folder={folder} />
       </BucketHeader>
       <Card>
@@ -59,7 +59,7 @@ function NewFolder({ view: { bucket, folder }, onClose }: { view: View; onClose:
     navigate(folderHref(bucket, key));
   };
   return (
-    <FormDialog title="New folder" action="Create" disabled={!name} onSubmit={create} onClose={onClose}>
+    <FormDialog title="Create a folder" action="Create" disabled={!name} onSubmit={create} onClose={onClose}>
       <TextField label="Name" value={typed} onChange={setTyped} />
     </FormDialog>
   );

@@ -33,7 +33,10 @@ export function ObjectPage({ object }: { object: ObjectName }) {
   const bytes = Number(head.data?.get("content-length"));
   return (
     <>
-      <Breadcrumbs bucket={bucket} folder={folderOf(key)} />
+      <div class="object-back">
+        <Icon name="left" />
+        <Breadcrumbs bucket={bucket} folder={folderOf(key)} />
+      </div>
       <PageHeader title={nameOf(key)}>
         {head.data && (
           <>

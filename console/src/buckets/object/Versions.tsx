@@ -44,7 +44,7 @@ export function Versions({ object: { bucket, key }, onDelete, onRestored }: Prop
         </div>
       ),
     },
-    { title: "Version", cell: (it) => <code>{it.versionId}</code> },
+    { title: "Version", cell: (it) => <span class="mono">{it.versionId}</span> },
     { title: "Size", kind: "number", cell: (it) => (it.kind === "marker" ? "–" : formatBytes(it.bytes)) },
     {
       title: "Actions",

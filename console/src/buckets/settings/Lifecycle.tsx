@@ -91,7 +91,11 @@ function Editor({ bucket, rule: before, save, onClose }: EditorProps) {
           placeholder="Never"
           {...field("AbortIncompleteMultipartUpload/DaysAfterInitiation")}
         />
-        <NumberField label="Delete old versions after (days)" placeholder="Never" {...field(OLD_DAYS)} />
+        <NumberField
+          label="Delete old versions after (days)"
+          placeholder={rule.get(OLD_KEPT) ? "At once" : "Never"}
+          {...field(OLD_DAYS)}
+        />
         <NumberField label="Old versions to keep" max={100} {...field(OLD_KEPT)} />
       </div>
       <Transitions rule={rule} edit={edit} />

@@ -23,7 +23,7 @@ export function SettingsPage({ bucket }: { bucket: string }) {
   return (
     <>
       <BucketHeader bucket={bucket} tab="settings" />
-      <div class="grid bucket-settings">
+      <div class="bucket-cards">
         <Protection bucket={bucket} />
         {root && <Quota key={freed} bucket={bucket} />}
       </div>
@@ -49,8 +49,10 @@ function Removal({ bucket, onFreed }: { bucket: string; onFreed: () => void }) {
   };
   const actions = (
     <>
-      <Button onClick={() => setDialog("empty")}>Empty bucket</Button>
-      <Button kind="danger" onClick={() => setDialog("delete")}>
+      <Button small onClick={() => setDialog("empty")}>
+        Empty bucket
+      </Button>
+      <Button small icon="trash" onClick={() => setDialog("delete")}>
         Delete bucket
       </Button>
     </>
