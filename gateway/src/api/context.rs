@@ -9,6 +9,7 @@ use crate::environment::{Clock, Randomness};
 use crate::memory::Budget;
 use crate::proxies::Peer;
 use http::uri::Authority;
+use http::{HeaderMap, header};
 use hyper::body::Incoming;
 use hyper::{Request, Response};
 use std::fmt;
@@ -18,6 +19,18 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use zeroize::Zeroizing;
+
+/// How the name of the console's cookie begins.
+pub(crate) const SESSION_COOKIE: &str = "ullage-session";
+
+/// For S3's requests: browsers send the console's cookie to every port of its host. SignatureDoesNotMatch repeats the headers
+/// that are said to be signed, and would show it to any page in a bucket.
+pub(crate) fn drop_session_cookie(headers: &mut HeaderMap) {
+    let mut lines = headers.get_all(header::COOKIE).iter();
+    if lines.any(|line| memchr::memmem::find(line.as_bytes(), SESSION_COOKIE.as_bytes()).is_some()) {
+        headers.remove(header::COOKIE);
+    }
+}
 
 /// Whoever answers the requests of a listener.
 pub(crate) trait Api: Send + Sync + 'static {

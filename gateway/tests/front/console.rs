@@ -413,3 +413,21 @@ async fn any_key_is_stored_and_shared_under_its_own_name() {
             .expect(400);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn s3_never_repeats_the_cookie() {
+    let gateway = Gateway::start().await;
+    let cookies = format!("other=1; {}", Browser::of_root(&gateway).await.cookie);
+    let page = Client::new(gateway.s3, "s3", ACCESS_KEY, "not the secret");
+    let refused = page
+        .send("GET", "/console/api/x", &[("cookie", &cookies)], b"")
+        .await;
+    refused.expect_error(403, "SignatureDoesNotMatch");
+    assert!(!refused.text().contains("ullage-session"), "{}", refused.text());
+    // A client may sign other cookies, such as a load balancer's.
+    gateway
+        .client()
+        .send("GET", "/", &[("cookie", "other=1")], b"")
+        .await
+        .expect(200);
+}

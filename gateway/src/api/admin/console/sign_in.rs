@@ -6,6 +6,7 @@ use crate::api::admin::error::{AdminError, Result};
 use crate::api::admin::handlers::json;
 use crate::api::admin::{JSON, whole};
 use crate::api::audit::AUDIT;
+use crate::api::context::SESSION_COOKIE;
 use crate::api::s3::call::{Identity, identify};
 use crate::api::s3::io::answer_body::AnswerBody;
 use crate::api::s3::limits::ACCESS_KEY_BYTES_MAX;
@@ -186,8 +187,8 @@ fn cookie_name(head: &Head<'_>) -> String {
         .ok()
         .and_then(|host| host.port_u16())
     {
-        Some(port) => format!("ullage-session-{port}"),
-        None => "ullage-session".to_owned(),
+        Some(port) => format!("{SESSION_COOKIE}-{port}"),
+        None => SESSION_COOKIE.to_owned(),
     }
 }
 
