@@ -102,6 +102,36 @@ const fn word(step: usize) -> usize {
     }
 }
 
+/// Bits by which a step rotates.
+const fn rotation(step: usize) -> u32 {
+    ROTATIONS[step / 16][step % 4]
+}
+
+/// F, G, H or I, by the round of a step.
+macro_rules! mix {
+    ($step:expr, $b:expr, $c:expr, $d:expr) => {
+        match const { $step / 16 } {
+            0 => $d ^ ($b & ($c ^ $d)),
+            1 => $c ^ ($d & ($b ^ $c)),
+            2 => $b ^ $c ^ $d,
+            _ => $c ^ ($b | !$d),
+        }
+    };
+}
+
+/// The macro `$step` for each of the 64 steps, with the four words in that step's order.
+macro_rules! all_steps {
+    ($step:ident $a:ident $b:ident $c:ident $d:ident) => {
+        all_steps!($step $a $b $c $d: 0 4 8 12 16 20 24 28 32 36 40 44 48 52 56 60);
+    };
+    ($step:ident $a:ident $b:ident $c:ident $d:ident: $($first:literal)*) => {$(
+        $step!($a $b $c $d $first);
+        $step!($d $a $b $c $first + 1);
+        $step!($c $d $a $b $first + 2);
+        $step!($b $c $d $a $first + 3);
+    )*};
+}
+
 #[inline(always)]
 fn lanes<const L: usize>(value: impl Fn(usize) -> u32) -> Words<L> {
     let mut words = [0; L];
@@ -130,47 +160,48 @@ fn compress<const L: usize>(states: &mut [Words<L>; 4], messages: &[&[u8]; L]) {
         let [mut a, mut b, mut c, mut d] = *states;
         macro_rules! step {
             ($a:ident $b:ident $c:ident $d:ident $step:expr) => {{
-                const ROUND: usize = $step / 16;
-                let mixed: Words<L> = match ROUND {
-                    0 => lanes(|l| $d[l] ^ ($b[l] & ($c[l] ^ $d[l]))),
-                    1 => lanes(|l| $c[l] ^ ($d[l] & ($b[l] ^ $c[l]))),
-                    2 => lanes(|l| $b[l] ^ $c[l] ^ $d[l]),
-                    _ => lanes(|l| $c[l] ^ ($b[l] | !$d[l])),
-                };
+                let mixed: Words<L> = lanes(|l| mix!($step, $b[l], $c[l], $d[l]));
                 let m = &m[const { word($step) }];
                 let sum: Words<L> = lanes(|l| {
                     $a[l]
                         .wrapping_add(mixed[l])
                         .wrapping_add(m[l])
-                        .wrapping_add(T[$step])
+                        .wrapping_add(const { T[$step] })
                 });
                 $a = lanes(|l| {
                     sum[l]
-                        .rotate_left(ROTATIONS[ROUND][$step % 4])
+                        .rotate_left(const { rotation($step) })
                         .wrapping_add($b[l])
                 });
             }};
         }
-        macro_rules! steps {
-            ($($first:literal)*) => {$(
-                step!(a b c d $first);
-                step!(d a b c $first + 1);
-                step!(c d a b $first + 2);
-                step!(b c d a $first + 3);
-            )*};
-        }
-        steps!(0 4 8 12 16 20 24 28 32 36 40 44 48 52 56 60);
+        all_steps!(step a b c d);
         for (state, now) in states.iter_mut().zip([a, b, c, d]) {
             *state = lanes(|l| state[l].wrapping_add(now[l]));
         }
     }
 }
 
-/// Takes whole blocks of one message.
+/// Takes whole blocks of one message. Without lanes: unoptimised, as tests are built, their loops cost many times what the steps do.
 pub(super) fn one(state: &mut [u32; 4], bytes: &[u8]) {
-    let mut states = state.map(|word| [word]);
-    compress::<1>(&mut states, &[bytes]);
-    *state = states.map(|[word]| word);
+    for block in bytes.as_chunks::<BLOCK_BYTES>().0 {
+        let words = block.as_chunks::<4>().0;
+        let [mut a, mut b, mut c, mut d] = *state;
+        macro_rules! step {
+            ($a:ident $b:ident $c:ident $d:ident $step:expr) => {
+                $a = $a
+                    .wrapping_add(mix!($step, $b, $c, $d))
+                    .wrapping_add(u32::from_le_bytes(words[const { word($step) }]))
+                    .wrapping_add(const { T[$step] })
+                    .rotate_left(const { rotation($step) })
+                    .wrapping_add($b)
+            };
+        }
+        all_steps!(step a b c d);
+        for (word, now) in state.iter_mut().zip([a, b, c, d]) {
+            *word = word.wrapping_add(now);
+        }
+    }
 }
 
 /// Takes as many whole blocks of each message as the shortest one has.
