@@ -65,7 +65,7 @@ pub struct DataDirectory {
     fresh_cluster: u128,
     /// Where the databases lie instead of in `path`, in a simulation.
     memory: Option<MemoryDisk>,
-    _lock: File,
+    _lock: Lock,
 }
 
 impl DataDirectory {
@@ -267,7 +267,19 @@ impl DataDirectory {
     }
 }
 
-fn lock(path: &Path) -> Result<File, Error> {
+/// A locked file. Closing it is not enough: a child that any thread is starting shares the lock until it has loaded its program.
+#[derive(Debug)]
+struct Lock(File);
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        if let Err(error) = self.0.unlock() {
+            tracing::debug!(%error, "the data directory stays locked until its lock file is closed");
+        }
+    }
+}
+
+fn lock(path: &Path) -> Result<Lock, Error> {
     let name = path.join("lock");
     let file = File::options()
         .create(true)
@@ -276,7 +288,7 @@ fn lock(path: &Path) -> Result<File, Error> {
         .open(&name);
     let file = file.map_err(Error::io("open", &name))?;
     match file.try_lock() {
-        Ok(()) => Ok(file),
+        Ok(()) => Ok(Lock(file)),
         Err(TryLockError::WouldBlock) => Err(Error::InUse {
             path: path.to_path_buf(),
         }),
@@ -409,6 +421,15 @@ mod tests {
             .collect();
         files.sort();
         files
+    }
+
+    #[test]
+    fn is_unlocked_though_a_child_has_inherited_the_file() {
+        let home = tempfile::tempdir().unwrap();
+        let held = lock(home.path()).unwrap();
+        let _inherited = held.0.try_clone().unwrap();
+        drop(held);
+        lock(home.path()).unwrap();
     }
 
     #[test]

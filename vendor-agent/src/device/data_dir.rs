@@ -73,7 +73,7 @@ pub struct DataDir {
     key: SigningKey,
     devices: Vec<PathBuf>,
     lost: BTreeSet<DeviceId>,
-    _lock: File,
+    _lock: Lock,
 }
 
 impl DataDir {
@@ -424,7 +424,19 @@ pub(super) fn check_format(path: &Path, format: u32) -> Result<(), AgentError> {
     Ok(())
 }
 
-fn take_lock(path: &Path) -> Result<File, AgentError> {
+/// A locked file. Closing it is not enough: a child that any thread is starting shares the lock until it has loaded its program.
+#[derive(Debug)]
+struct Lock(File);
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        if let Err(error) = self.0.unlock() {
+            tracing::debug!(%error, "the data directory stays locked until its lock file is closed");
+        }
+    }
+}
+
+fn take_lock(path: &Path) -> Result<Lock, AgentError> {
     let lock_path = path.join("lock");
     let file = File::options()
         .read(true)
@@ -434,7 +446,7 @@ fn take_lock(path: &Path) -> Result<File, AgentError> {
         .open(&lock_path)
         .map_err(AgentError::file("open", &lock_path))?;
     match file.try_lock() {
-        Ok(()) => Ok(file),
+        Ok(()) => Ok(Lock(file)),
         Err(TryLockError::WouldBlock) => Err(AgentError::Locked(path.to_owned())),
         Err(TryLockError::Error(error)) => Err(AgentError::file("lock", lock_path)(error)),
     }
