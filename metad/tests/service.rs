@@ -387,8 +387,11 @@ async fn a_silent_vendor_turns_stale_then_dead_and_is_back_when_it_keeps_talking
         let vendors = node.vendors().await;
         vendors.iter().find(|row| row.0 == vendor.id).unwrap().1
     };
-    node.clock.forward(6_000);
+    // In two steps, so that the first vendor is at no instant silent for too long.
+    let config = node.metad.config();
+    node.clock.forward(config.stale_ms / 2);
     vendors[0].heartbeat(&node).await;
+    node.clock.forward(config.stale_ms / 2);
     eventually("the silent one is stale", async || {
         state(&vendors[1]).await == VendorState::Stale
     })
@@ -399,7 +402,7 @@ async fn a_silent_vendor_turns_stale_then_dead_and_is_back_when_it_keeps_talking
         matches!(refused, Err(MetadError::VendorsAway(_))),
         "two copies, one vendor"
     );
-    node.clock.forward(60_000);
+    node.clock.forward(config.dead_ms);
     eventually("both are dead", async || {
         state(&vendors[1]).await == VendorState::Dead && state(&vendors[0]).await == VendorState::Dead
     })
@@ -411,11 +414,30 @@ async fn a_silent_vendor_turns_stale_then_dead_and_is_back_when_it_keeps_talking
     assert_eq!(state(&vendors[0]).await, VendorState::Healthy);
     Vendor::register(&node, "b", GIB).await;
     assert_eq!(state(&vendors[1]).await, VendorState::Healthy);
-    // One that registers late in a leadership is not silent for as long as the leader leads.
-    node.clock.forward(100_000);
-    let new = Vendor::register(&node, "c", GIB).await;
-    tokio::time::sleep(Duration::from_millis(100)).await;
-    assert_eq!(state(&new).await, VendorState::Healthy);
+    node.stop(home.path()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_vendor_that_registers_late_in_a_leadership_has_not_been_silent() {
+    let home = TempDir::new().unwrap();
+    let node = Node::start(home.path()).await;
+    Gateway::open(&node).await;
+    node.clock.forward(node.metad.config().dead_ms);
+    let stays_healthy = async || {
+        // Between two ticks every duty has had its turn.
+        for _ in 0..2 {
+            let before = node.cluster_time();
+            eventually("a tick", async || node.cluster_time() > before).await;
+        }
+        assert_eq!(node.vendors().await[0].1, VendorState::Healthy);
+    };
+    // Its command is applied, and the call that proposed it has not run since.
+    let mut call = Box::pin(futures::future::maybe_done(Vendor::register(&node, "a", GIB)));
+    let _ = futures::poll!(&mut call);
+    eventually("its row is there", async || !node.vendors().await.is_empty()).await;
+    stays_healthy().await;
+    call.await;
+    stays_healthy().await;
     node.stop(home.path()).await;
 }
 

@@ -57,8 +57,25 @@ pub struct SoftState {
     outlived: Mutex<BTreeSet<VendorId>>,
     /// Keys with which vendors of the time before a restore have joined again, by the numbers that they had.
     joined_again: Mutex<BTreeMap<VendorId, PublicKey>>,
+    /// The key of each registration that is under way.
+    registering: Mutex<Vec<PublicKey>>,
     /// Vendors that were told to end.
     pub leaving: Leaving,
+}
+
+/// A registration that is under way until this is dropped.
+pub(crate) struct Registering<'a> {
+    soft: &'a SoftState,
+    key: PublicKey,
+}
+
+impl Drop for Registering<'_> {
+    fn drop(&mut self) {
+        let mut keys = lock(&self.soft.registering);
+        if let Some(at) = keys.iter().position(|key| *key == self.key) {
+            keys.swap_remove(at);
+        }
+    }
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -103,6 +120,17 @@ impl SoftState {
     /// Whether the vendor that had the number `vendor` before a restore may join again with `key`: it has one key.
     pub fn joins_again(&self, vendor: VendorId, key: &PublicKey) -> bool {
         *lock(&self.joined_again).entry(vendor).or_insert(*key) == *key
+    }
+
+    /// A vendor begins to register. Its row is applied before [`SoftState::registered`] can be told its id.
+    pub(crate) fn registering(&self, key: PublicKey) -> Registering<'_> {
+        lock(&self.registering).push(key);
+        Registering { soft: self, key }
+    }
+
+    /// Whether a registration with this key is under way.
+    pub(crate) fn is_registering(&self, key: &PublicKey) -> bool {
+        lock(&self.registering).contains(key)
     }
 
     /// A vendor registered, which is a sign of life.

@@ -23,7 +23,7 @@ use ullage_model::wire::agent::{
     JudgeReply, JudgeRequest, RegisterReply, RegisterRequest,
 };
 use ullage_model::wire::audit::ORDERS_MAX;
-use ullage_model::wire::chunk::Signature;
+use ullage_model::wire::chunk::{PublicKey, Signature};
 use ullage_model::wire::metad::MetadError;
 use ullage_model::wire::upkeep::{CompareReply, CompareRequest};
 
@@ -47,12 +47,18 @@ impl Metad {
     /// # Errors
     /// When its name is taken by another key, or its values are out of bounds.
     pub async fn register(&self, request: RegisterRequest) -> Result<RegisterReply, MetadError> {
-        self.registered_by(&Command::RegisterVendor(request)).await
+        self.registered_by(request.public_key, &Command::RegisterVendor(request))
+            .await
     }
 
-    /// Has a vendor registered by `command`.
-    pub(crate) async fn registered_by(&self, command: &Command) -> Result<RegisterReply, MetadError> {
+    /// Has the vendor with `key` registered by `command`.
+    pub(crate) async fn registered_by(
+        &self,
+        key: PublicKey,
+        command: &Command,
+    ) -> Result<RegisterReply, MetadError> {
         let leadership = self.leading().await?;
+        let _registering = leadership.soft.registering(key);
         let vendor = match self.propose(command).await? {
             Reply::Vendor(vendor) => {
                 leadership.soft.registered(vendor, self.clock().now());

@@ -79,7 +79,7 @@ impl Metad {
             tls_key,
             ..
         } = request;
-        let name = register.name.clone();
+        let (name, key) = (register.name.clone(), register.public_key);
         let secret = match secret {
             None if self.may_join_again(caller, &register.public_key).await? => Some(
                 self.invite(InviteRequest { life_ms: JOIN_MS })
@@ -93,7 +93,7 @@ impl Metad {
             register,
             invite: secret.as_ref().map(JoinToken::digest_of),
         };
-        let registered = self.registered_by(&command).await?;
+        let registered = self.registered_by(key, &command).await?;
         let identity = Identity::Vendor(registered.vendor);
         let chain = issuing.authority.issue(identity, &tls_key, (issuing.wall)());
         // The key's fault: registered it is all the same, and may come again with another.

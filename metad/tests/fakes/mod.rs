@@ -119,6 +119,8 @@ impl Node {
     async fn start_at(home: &Path, clock: TestClock, change: impl FnOnce(&mut MetadConfig)) -> Self {
         let mut config = MetadConfig::new(home.to_path_buf());
         config.tick_ms = 20;
+        // These vendors report only when told to: they are silent by `TestClock::forward`, not by a slow machine.
+        (config.stale_ms, config.dead_ms) = (200_000, 400_000);
         config.free_mark_bytes = 0;
         config.ballast_bytes = 0;
         change(&mut config);

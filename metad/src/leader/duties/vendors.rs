@@ -23,6 +23,10 @@ impl Duty for SilentVendors {
         let state = turn.metad.stale();
         let time = query::cluster_time(&**state)?;
         for row in query::vendor_rows(&**state)? {
+            // Asked first: a registration that has ended by now is among what was heard.
+            if turn.leadership.soft.is_registering(&row.public_key) {
+                continue;
+            }
             let vendor = row.vendor;
             let since = turn.leadership.since;
             let heard = turn
