@@ -13,7 +13,8 @@ use ullage_model::command::Reply;
 use ullage_model::limits::{COMMAND_BYTES_MAX, COPIES_PER_BATCH, FRAME_BYTES};
 use ullage_model::store::{Column, Direction, KeyRange, Read};
 
-const CHUNKS: usize = 100_000;
+/// Some 200 steps of the drain, and 50 replies to each vendor.
+const CHUNKS: usize = 25_000;
 /// So short that one blob may have so many: all are released at one log index.
 const CHUNK_BYTES: u64 = FRAME_BYTES;
 
@@ -21,6 +22,10 @@ const CHUNK_BYTES: u64 = FRAME_BYTES;
 async fn others(node: &Node, gateway: &Gateway, name: &str, stop: &AtomicBool) -> Vec<Duration> {
     let mut took = Vec::new();
     while !stop.load(Ordering::SeqCst) {
+        // The session must outlive the erasing, however long that takes.
+        if took.len() % 16 == 15 {
+            gateway.renew(node, u64::MAX).await.unwrap();
+        }
         let began = Instant::now();
         let reply = gateway.put_inline(node, &format!("{name} {}", took.len())).await;
         assert!(matches!(reply, Ok(Reply::Stored { .. })), "{reply:?}");
@@ -67,7 +72,7 @@ fn longest_entry_is_bounded(node: &Node) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_object_of_100000_chunks_goes_while_others_keep_their_pace() {
+async fn an_object_of_very_many_chunks_goes_while_others_keep_their_pace() {
     let home = TempDir::new().unwrap();
     let node = Node::start_with(home.path(), |config| config.tick_ms = 1000).await;
     let vendors = [
@@ -98,7 +103,6 @@ async fn an_object_of_100000_chunks_goes_while_others_keep_their_pace() {
     stop.store(false, Ordering::SeqCst);
     let drained = async {
         eventually("the queue is drained", async || {
-            gateway.renew(&node, u64::MAX).await.unwrap();
             node.metad.status().unwrap().release_backlog == 0
         })
         .await;

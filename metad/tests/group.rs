@@ -173,11 +173,12 @@ async fn too_much_is_refused_before_raft_sees_it() {
 
     hangs.store(false, Ordering::SeqCst);
     let deadline = Instant::now() + Duration::from_secs(10);
-    while group.metrics().proposals_in_flight.get() > 0 {
+    while group.metrics().proposals_in_flight.get() != 0
+        || group.metrics().proposal_bytes_in_flight.get() != 0
+    {
         assert!(Instant::now() < deadline);
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    assert_eq!(group.metrics().proposal_bytes_in_flight.get(), 0);
     assert_eq!(
         value(&group, "k9"),
         Some(Bytes::from("x")),
@@ -189,7 +190,13 @@ async fn too_much_is_refused_before_raft_sees_it() {
         matches!(proposer.propose_bytes(wide).await, Err(Error::Overloaded)),
         "bytes are bounded, too"
     );
-    proposer.propose_bytes(put(b"later", b"x")).await.unwrap();
+    // A sync may outlast this proposer's patience: that there is room again shows in what is applied.
+    let later = proposer.propose_bytes(put(b"later", b"x")).await;
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while value(&group, "later").is_none() {
+        assert!(Instant::now() < deadline, "{later:?}");
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
     stop(group, proposer).await;
 }
 

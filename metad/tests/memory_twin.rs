@@ -17,6 +17,7 @@ use ullage_metad::store::{
 use ullage_model::store::{Change, Column, Direction, KeyRange, Read};
 
 const COLUMNS: [Column; 3] = [Column::Live, Column::Inline, Column::System];
+const CASES: u32 = 60;
 const RAFT_ROWS: &[&str] = &["applied"];
 
 fn disk(scratch: &Path) -> MemoryDisk {
@@ -25,7 +26,7 @@ fn disk(scratch: &Path) -> MemoryDisk {
 
 fn runner() -> TestRunner {
     TestRunner::new(Config {
-        cases: 60,
+        cases: CASES,
         ..Config::default()
     })
 }
@@ -273,7 +274,15 @@ fn the_state_behaves_like_the_database() {
         }
         Ok(())
     };
-    runner().run(&vec(state_act(), 1..30), check).unwrap();
+    // Side by side: a case mostly waits for syncs.
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| {
+                let mut runner = TestRunner::new(Config::with_cases(CASES / 4));
+                runner.run(&vec(state_act(), 1..30), check).unwrap();
+            });
+        }
+    });
 }
 
 #[test]

@@ -28,7 +28,8 @@ fn a_lost_node_is_replaced_by_a_new_one_in_one_change() {
     nodes[led].put_soon("before", "x");
     let lost = nodes.remove((led + 1) % 3);
     let (old, number) = (lost.id(), lost.number);
-    lost.kill();
+    // In good order: here a killed node's databases may still write to where they were.
+    lost.shut_down();
     std::fs::rename(world.path(number), world.home.path().join("moved-away")).unwrap();
     // The same machine with an empty disk: another node.
     let fresh = world.start(number, &first[number], &first);

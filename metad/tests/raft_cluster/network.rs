@@ -30,6 +30,8 @@ struct State {
     waiting: Vec<Waker>,
     /// Bytes that nobody heard, by (listening, dialling).
     unheard: HashMap<(usize, usize), usize>,
+    /// Bytes that may still be sent to a node before their senders are cut off from it.
+    allowed: HashMap<usize, usize>,
     /// Which node listens where.
     addresses: Vec<(String, usize)>,
     /// What names mean, as a name server would say.
@@ -76,6 +78,21 @@ impl Cuts {
             .insert((one.min(other), one.max(other)));
     }
 
+    /// Once `bytes` more were sent to `node`, whoever sends to it is cut off from it.
+    pub fn cut_after(&self, node: usize, bytes: usize) {
+        self.0.lock().unwrap().allowed.insert(node, bytes);
+    }
+
+    fn count_sent(&self, (from, to): (usize, usize), bytes: usize) {
+        let mut state = self.0.lock().unwrap();
+        if let Some(left) = state.allowed.get_mut(&to) {
+            *left = left.saturating_sub(bytes);
+            if *left == 0 {
+                state.pairs.insert((from.min(to), from.max(to)));
+            }
+        }
+    }
+
     /// `node` hears nothing any more of what `from` says on connections that `from` made. What it has answered
     /// still arrives.
     pub fn deafen(&self, node: usize, from: usize) {
@@ -111,6 +128,7 @@ impl Cuts {
     pub fn heal(&self) {
         let mut state = self.0.lock().unwrap();
         state.pairs.clear();
+        state.allowed.clear();
         state.deaf.clear();
         state.held.clear();
         state.late.clear();
@@ -125,7 +143,7 @@ impl Cuts {
         state.dialled.iter().filter(|dialled| **dialled == node).count()
     }
 
-    fn is_cut(&self, one: usize, other: usize) -> bool {
+    pub fn is_cut(&self, one: usize, other: usize) -> bool {
         self.0
             .lock()
             .unwrap()
@@ -293,7 +311,9 @@ impl AsyncWrite for CutStream {
         if self.is_dead() || self.is_unheard(bytes.len()) {
             return Poll::Ready(Ok(bytes.len()));
         }
-        Pin::new(&mut self.inner).poll_write(context, bytes)
+        let written = std::task::ready!(Pin::new(&mut self.inner).poll_write(context, bytes))?;
+        self.cuts.count_sent(self.link, written);
+        Poll::Ready(Ok(written))
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -46,8 +46,9 @@ impl Default for World {
     fn default() -> Self {
         let config = GroupConfig {
             heartbeat_ms: 100,
-            election_min_ms: 400,
-            election_max_ms: 700,
+            // Tests count on the leader staying while others keep the disk busy.
+            election_min_ms: 1_000,
+            election_max_ms: 1_500,
             compare_every_ms: 200,
             digest_every_entries: 16,
             idle_ms: 2_000,

@@ -36,18 +36,20 @@ fn what_is_acknowledged_is_on_all_nodes_and_read_on_any() {
 
 #[test]
 fn a_lost_leader_is_replaced_and_nothing_acknowledged_is_lost() {
-    let world = World::default();
+    // Elections are timed here, so they are as quick as operators have them.
+    let (mut world, usual) = (World::default(), GroupConfig::default());
+    world.config.election_min_ms = usual.election_min_ms;
+    world.config.election_max_ms = usual.election_max_ms;
     let mut nodes = world.cluster(3);
     let first: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
     let mut written = 0;
     let mut took = Vec::new();
     for round in 0..3 {
-        let led = leader(&nodes);
         for _ in 0..20 {
-            nodes[led].put_soon(&format!("k{written}"), "x");
+            nodes[leader(&nodes)].put_soon(&format!("k{written}"), "x");
             written += 1;
         }
-        let lost = nodes.remove(led);
+        let lost = nodes.remove(leader(&nodes));
         let number = lost.number;
         let since = Instant::now();
         lost.kill();

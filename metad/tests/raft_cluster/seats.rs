@@ -146,7 +146,7 @@ fn without_a_majority_nothing_changes_and_what_comes_back_goes_on() {
         );
     }
     // One of the two had its data all the time, say on a volume that was not mounted.
-    fresh.remove(0).kill();
+    fresh.remove(0).shut_down();
     std::fs::remove_dir_all(world.path(0)).unwrap();
     std::fs::rename(lost.remove(0), world.path(0)).unwrap();
     let back = world.start(0, &seats[0], &seats);

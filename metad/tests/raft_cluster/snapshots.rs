@@ -8,15 +8,13 @@ use ullage_metad::raft::GroupConfig;
 use ullage_model::store::{Column, Read};
 use ullage_model::wire::members::MembersRequest;
 
-/// A world that keeps little log, and whose leaders stay while a disk is busy with snapshots.
+/// A world that keeps little log.
 fn forgetful() -> World {
     let world = World::default();
     World {
         config: GroupConfig {
             snapshot_after_bytes: 150_000,
             keep_log_bytes: 50_000,
-            election_min_ms: 1_000,
-            election_max_ms: 1_500,
             ..world.config
         },
         patience: PATIENCE,
@@ -79,11 +77,9 @@ fn a_node_whose_entries_are_gone_gets_a_snapshot() {
 
     let back = world.start(number, &first[number], &first);
     back.ready();
-    assert!(
-        back.group.status().snapshot_index > Some(had),
-        "{:?}",
-        back.group.status()
-    );
+    eventually("it tells of its snapshot", || {
+        back.group.status().snapshot_index > Some(had)
+    });
     assert!(back.group.metrics().snapshot_bytes_received.get() > 0);
     for at in 0..written {
         assert!(
@@ -112,8 +108,8 @@ fn a_transfer_that_breaks_goes_on_where_it_stopped() {
     let had = away.group.status().last_index.unwrap_or(0);
     away.kill();
     let led = leader(&nodes);
-    // Enough that a transfer takes its time: bytes that do not compress.
-    for at in 0..60 {
+    // Twice what passes before the line is cut: bytes that do not compress.
+    for at in 0..24 {
         nodes[led].put_bytes_soon(&format!("n{at}"), &noise(at, 500_000));
     }
     purge_beyond(&nodes[led], had, 0);
@@ -130,6 +126,7 @@ fn a_transfer_that_breaks_goes_on_where_it_stopped() {
         covers()
     });
 
+    world.cuts.cut_after(number, 6_000_000);
     let back = world.start(number, &first[number], &first);
     let incoming = world.path(number).join("state/incoming");
     let arrived = || {
@@ -141,10 +138,9 @@ fn a_transfer_that_breaks_goes_on_where_it_stopped() {
             .sum::<u64>()
     };
     eventually("a part has arrived", || arrived() > 2_000_000);
-    let others: Vec<usize> = nodes.iter().map(|node| node.number).collect();
-    for other in &others {
-        world.cuts.cut(number, *other);
-    }
+    eventually("the line is cut", || {
+        nodes.iter().any(|node| world.cuts.is_cut(node.number, number))
+    });
     let (mut before, mut since) = (arrived(), Instant::now());
     eventually("nothing comes any more", || {
         let now = arrived();
@@ -155,7 +151,7 @@ fn a_transfer_that_breaks_goes_on_where_it_stopped() {
     });
     world.cuts.heal();
     back.ready();
-    assert!(back.applied("n59").is_some());
+    assert!(back.applied("n23").is_some());
     let metrics = back.group.metrics();
     assert!(
         metrics.snapshot_bytes_resumed.get() > 0,

@@ -89,7 +89,12 @@ impl Cluster {
             join_key_file: self.join_key.clone(),
             restore_from: None,
             lifecycle_day_ms: None,
-            raft: RaftSection::default(),
+            // Tests count on the leader staying, also when a sync takes seconds.
+            raft: RaftSection {
+                election_min_ms: Some(2_000),
+                election_max_ms: Some(2_500),
+                ..RaftSection::default()
+            },
             vendors: VendorsSection {
                 heartbeat_ms: Some(200),
                 stale_ms: Some(60_000),
@@ -189,7 +194,8 @@ impl Cluster {
     pub async fn stop(mut self) {
         for at in 0..self.nodes.len() {
             if self.nodes[at].is_some() {
-                self.stop_node(at).await;
+                // Told to stop, a follower would wait ten seconds for its leader's stream to end.
+                self.kill_node(at).await;
             }
             check(&self.path(at));
         }

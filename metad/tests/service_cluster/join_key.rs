@@ -136,7 +136,9 @@ async fn who_does_not_hold_the_key_is_refused_whatever_he_shows() {
         .await;
     assert_eq!(is_refused(none), Rejection::NotInvited, "this node takes no key");
     // As many tries at once as there never are: some are turned away.
-    let burst = (0..200).map(|_| async { stranger().join(&address, |_| Proof::default()).await });
+    // On one connection: handshakes would spread them over time.
+    let caller = stranger();
+    let burst = (0..200).map(|_| caller.join(&address, |_| Proof::default()));
     let answers = futures::future::join_all(burst).await;
     let turned_away = answers
         .iter()

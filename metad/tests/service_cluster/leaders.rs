@@ -44,7 +44,7 @@ async fn a_leader_that_is_cut_off_is_replaced_and_sessions_go_on() {
     assert!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
     let second = cluster.leader().await;
     assert_ne!(second, first);
-    assert!(changes(&cluster) > before, "the change was counted");
+    eventually("the change is counted", async || changes(&cluster) > before).await;
     let spare = |cluster: &Cluster| cluster.metric(second, "ullage_metad_raft_spare_voters", "");
     eventually("one of three is seen to be away", async || spare(&cluster) == 0.0).await;
     let again: SubmitReply = gateway

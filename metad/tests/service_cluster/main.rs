@@ -109,7 +109,11 @@ async fn any_node_takes_any_call_and_answers_what_was_written_through_another() 
             Some(cluster.nodes[leader].as_ref().unwrap().metad().node())
         );
         assert!(cluster.metric(at, "ullage_metad_calls_total", "done") > 30.0);
-        assert_eq!(cluster.metric(at, "ullage_metad_calls_in_flight", ""), 0.0);
+        // Nodes call each other too, to publish their rows.
+        fakes::eventually("no call is in flight", async || {
+            cluster.metric(at, "ullage_metad_calls_in_flight", "") == 0.0
+        })
+        .await;
     }
     cluster.stop().await;
 }

@@ -196,7 +196,11 @@ async fn a_report_longer_than_any_agents_is_refused() {
         assert!(matches!(is_refused(answer), Rejection::Invalid(_)));
     }
     // As many enrolments at once as there never are: some are turned away, and nothing breaks.
-    let burst = (0..200).map(|_| async { Vendor::new("one").try_enrol(address, None).await.map(drop) });
+    // On one connection: handshakes would spread them over time.
+    let (anonymous, (request, _)) = (Caller::anonymous(), Vendor::new("one").enrolment(None));
+    let burst = (0..200).map(|_| {
+        anonymous.call::<_, ullage_model::wire::enrol::EnrolReply>(address, routes::ENROL, &request)
+    });
     let answers = futures::future::join_all(burst).await;
     let turned_away = answers
         .iter()
