@@ -285,7 +285,7 @@ async fn a_stop_lets_calls_end_and_cuts_those_that_do_not() {
     let cluster = Cluster::new(1);
     let seen = Seen::default();
     let limits = ServerLimits {
-        drain: Duration::from_millis(300),
+        drain: Duration::from_secs(2),
         ..ServerLimits::default()
     };
     let slow = Api::new(()).call(common::route("/slow", Callers::VENDOR), |(), _, message: Echo| {

@@ -16,13 +16,8 @@ use ullage_transport::server::ServerLimits;
 
 const KEEP_ALIVE: Duration = Duration::from_millis(500);
 
-fn watchful(cluster: &Cluster) -> (Client, CountingNetwork) {
+fn counted(cluster: &Cluster, limits: ClientLimits) -> (Client, CountingNetwork) {
     let network = CountingNetwork::default();
-    let limits = ClientLimits {
-        keep_alive: KEEP_ALIVE,
-        connect: Duration::from_millis(500),
-        ..ClientLimits::default()
-    };
     let credentials = cluster.credentials(vendor(3));
     (
         Client::new(Arc::new(network.clone()), credentials, limits),
@@ -47,9 +42,14 @@ fn hang(client: &Client, target: &Target) -> tokio::task::JoinHandle<Result<Stri
 #[tokio::test]
 async fn without_a_connection_nothing_is_sent() {
     let cluster = Cluster::new(1);
-    let (client, _) = watchful(&cluster);
+    let limits = ClientLimits {
+        connect: Duration::from_millis(500),
+        ..ClientLimits::default()
+    };
+    let (client, _) = counted(&cluster, limits);
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let nobody = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    // Not at 127.0.0.1, where the server of another test may get the port.
+    let nobody = TcpListener::bind("127.0.0.10:0").await.unwrap();
     let addresses = [nobody.local_addr().unwrap(), silent.local_addr().unwrap()].map(|at| at.to_string());
     drop(nobody);
     for address in addresses
@@ -71,6 +71,8 @@ async fn a_call_without_an_answer_in_time_is_maybe_done() {
     let server = cluster.serve(metad(7), echo_api(&Seen::default())).await;
     let target = server.target(Expect::AnyMetad);
     let client = cluster.client(vendor(3));
+    // A call whose time ends during the handshake is surely not sent.
+    echo(&client, &target, "connect").await.unwrap();
     let soon = Duration::from_millis(200);
     let late: Result<Echo, CallError<Echo>> = client.call(&target, "/echo", &Echo::of("hang"), soon).await;
     assert!(matches!(late, Err(CallError::Unknown { .. })), "{late:?}");
@@ -83,7 +85,7 @@ async fn a_cut_connection_leaves_the_call_maybe_done_and_the_next_connects_afres
     let seen = Seen::default();
     let server = cluster.serve(metad(7), echo_api(&seen)).await;
     let relay = Relay::to(&server.address).await;
-    let (client, network) = watchful(&cluster);
+    let (client, network) = counted(&cluster, ClientLimits::default());
     let target = target(&relay.address, Expect::AnyMetad);
     let hanging = hang(&client, &target);
     until_seen(&seen, 1).await;
@@ -101,7 +103,11 @@ async fn a_dead_peer_is_noticed_and_the_next_call_connects_afresh() {
     let seen = Seen::default();
     let server = cluster.serve(metad(7), echo_api(&seen)).await;
     let relay = Relay::to(&server.address).await;
-    let (client, network) = watchful(&cluster);
+    let limits = ClientLimits {
+        keep_alive: KEEP_ALIVE,
+        ..ClientLimits::default()
+    };
+    let (client, network) = counted(&cluster, limits);
     let target = target(&relay.address, Expect::AnyMetad);
     let hanging = hang(&client, &target);
     until_seen(&seen, 1).await;
@@ -123,7 +129,7 @@ async fn a_dead_peer_is_noticed_and_the_next_call_connects_afresh() {
 #[tokio::test]
 async fn a_restarted_service_is_found_again_without_a_failed_call() {
     let cluster = Cluster::new(1);
-    let (client, network) = watchful(&cluster);
+    let (client, network) = counted(&cluster, ClientLimits::default());
     let start = |address: String| {
         let router = echo_api(&Seen::default()).into_router();
         let credentials = cluster.credentials(metad(7));
@@ -147,7 +153,7 @@ async fn a_restarted_service_is_found_again_without_a_failed_call() {
 async fn lanes_share_no_connection() {
     let cluster = Cluster::new(1);
     let server = cluster.serve(metad(7), echo_api(&Seen::default())).await;
-    let (client, network) = watchful(&cluster);
+    let (client, network) = counted(&cluster, ClientLimits::default());
     for lane in 0..3 {
         let mut target = server.target(Expect::AnyMetad);
         target.lane = lane;

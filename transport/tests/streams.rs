@@ -13,7 +13,7 @@ use http_body_util::{BodyExt, StreamBody};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot};
 use ullage_transport::api::{Api, StreamRequest};
 use ullage_transport::client;
 use ullage_transport::frame::{FrameError, FrameReader, framed, messages};
@@ -116,11 +116,12 @@ async fn an_answer_may_begin_before_the_request_ends() {
 type Ended = Result<usize, String>;
 
 /// `/watch` answers at once, and tells how its request's body ended.
-fn watched() -> (Api<mpsc::Sender<Ended>>, mpsc::Receiver<Ended>) {
+fn watched(arrived: Arc<Notify>) -> (Api<mpsc::Sender<Ended>>, mpsc::Receiver<Ended>) {
     let (tell, told) = mpsc::channel(4);
     let api = Api::new(tell).stream(
         route("/watch", Callers::GATEWAY),
-        |tell: mpsc::Sender<Ended>, _, request: StreamRequest| {
+        move |tell: mpsc::Sender<Ended>, _, request: StreamRequest| {
+            arrived.notify_one();
             Box::pin(async move {
                 let (began, begins) = oneshot::channel::<()>();
                 tokio::spawn(async move {
@@ -157,7 +158,7 @@ fn endless() -> client::StreamBody {
 #[tokio::test]
 async fn dropping_the_answer_or_the_call_resets_the_stream() {
     let cluster = Cluster::new(1);
-    let (api, mut told) = watched();
+    let (api, mut told) = watched(Arc::default());
     let server = cluster.serve(vendor(1), api).await;
     let client = cluster.client(gateway(1));
     let target = server.target(Expect::Exactly(vendor(1)));
@@ -173,7 +174,8 @@ async fn dropping_the_answer_or_the_call_resets_the_stream() {
         "a body that was given up must not look complete: {ended:?}"
     );
 
-    let (api, mut told) = watched();
+    let arrived = Arc::new(Notify::new());
+    let (api, mut told) = watched(Arc::clone(&arrived));
     let other = cluster.serve(vendor(2), api).await;
     let target = other.target(Expect::Exactly(vendor(2)));
     // The first bytes come late: the call is dropped while there is no answer yet, after the request went out.
@@ -181,11 +183,10 @@ async fn dropping_the_answer_or_the_call_resets_the_stream() {
     let upload = stream::poll_fn(move |cx| parts.poll_recv(cx)).map(|part| Ok(Frame::data(part)));
     let body = StreamBody::new(upload).boxed_unsync();
     let opening = client.open(&target, "/watch", HeaderMap::new(), body);
-    assert!(
-        tokio::time::timeout(Duration::from_millis(300), opening)
-            .await
-            .is_err()
-    );
+    tokio::select! {
+        _ = opening => panic!("the call ended before its first bytes"),
+        came = tokio::time::timeout(LONG, arrived.notified()) => came.unwrap(),
+    }
     let ended = tokio::time::timeout(LONG, told.recv()).await.unwrap().unwrap();
     assert!(ended.is_err(), "{ended:?}");
     drop(send);
@@ -196,7 +197,7 @@ async fn dropping_the_answer_or_the_call_resets_the_stream() {
 #[tokio::test]
 async fn a_body_that_fails_resets_the_stream() {
     let cluster = Cluster::new(1);
-    let (api, mut told) = watched();
+    let (api, mut told) = watched(Arc::default());
     let server = cluster.serve(vendor(1), api).await;
     let client = cluster.client(gateway(1));
     let target = server.target(Expect::Exactly(vendor(1)));
@@ -343,12 +344,12 @@ async fn streams_that_nobody_reads_do_not_hold_up_the_others() {
         );
     }
     // Until their windows are full: nothing has moved for a while.
-    let mut before = 0;
-    while before < sent.load(SeqCst) {
+    let (mut before, began) = (0, std::time::Instant::now());
+    while before <= 20 * 2 * 1024 * 1024 || before < sent.load(SeqCst) {
+        assert!(began.elapsed() < LONG, "{before} bytes were sent");
         before = sent.load(SeqCst);
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
-    assert!(before > 20 * 2 * 1024 * 1024, "{before}");
     let body = http_body_util::Full::from("through")
         .map_err(|never| match never {})
         .boxed_unsync();

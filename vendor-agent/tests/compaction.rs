@@ -9,8 +9,11 @@
 
 mod common;
 
+use common::cluster::until;
 use common::*;
+use std::collections::BTreeMap;
 use std::io::IoSliceMut;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
@@ -126,10 +129,31 @@ async fn compaction_leaves_alone_what_is_durable_and_not_yet_in_the_index() {
     running.stop().await;
 }
 
+/// The files below `directory`, with their lengths unless they have just gone.
+fn files(directory: &Path) -> BTreeMap<PathBuf, Option<u64>> {
+    let mut found = BTreeMap::new();
+    for entry in std::fs::read_dir(directory).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            found.extend(files(&path));
+        } else {
+            let bytes = path.metadata().ok().map(|file| file.len());
+            found.insert(path, bytes);
+        }
+    }
+    found
+}
+
 /// Copies what a killed agent leaves, starts an agent on it and stops the other one.
 async fn kill_and_start(running: Running, from: &TempDir, metad: &Arc<FakeMetad>) -> (Running, TempDir) {
-    let to = TempDir::new().unwrap();
-    copy_tree(from.path(), to.path());
+    // A kill takes no time. A copy during which compaction went on is of no single instant.
+    let to = loop {
+        let (before, to) = (files(from.path()), TempDir::new().unwrap());
+        copy_tree(from.path(), to.path());
+        if files(from.path()) == before {
+            break to;
+        }
+    };
     running.stop().await;
     let running = start(to.path(), 2, metad).await;
     (running, to)
@@ -158,13 +182,7 @@ async fn copies_stored_after_compaction_removed_the_newest_segment_survive_kills
     running.stop().await;
     std::fs::rename(dir.path().join("pulled"), &device).unwrap();
     let running = start(dir.path(), 2, &metad).await;
-    for _ in 0..1000 {
-        if segments(&device).is_empty() {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    assert_eq!(segments(&device), Vec::<std::path::PathBuf>::new());
+    until("no segment is left", || segments(&device).is_empty()).await;
     let (running, second_dir) = kill_and_start(running, &dir, &metad).await;
     let mut devices = std::collections::BTreeSet::new();
     let second: Vec<CopyId> = (100..110).map(|counter| copy(1, counter)).collect();

@@ -45,7 +45,7 @@ async fn fill(running: &common::Running, counters: std::ops::Range<u32>) -> BTre
 }
 
 async fn until_state(metad: &FakeMetad, running: &common::Running, device: u32, wanted: DeviceState) {
-    running.agent.kick();
+    metad.exchange(&running.agent).await;
     metad
         .until(&format!("device {device} is {wanted:?}"), |state| {
             let last = state.heartbeats.last();

@@ -8,6 +8,7 @@
 
 mod common;
 
+use common::cluster::until;
 use common::*;
 use futures::StreamExt;
 use std::collections::BTreeSet;
@@ -233,8 +234,7 @@ async fn bad_grants_are_refused_and_leave_nothing() {
     ));
     // Time goes on: what was good is not good for ever.
     metad.with(|state| state.time = 3_000_000);
-    agent.kick();
-    tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+    metad.exchange(agent).await;
     let late = ChunkHeader {
         chunk: copy(1, 2).chunk,
         ..with(known)
@@ -413,15 +413,7 @@ async fn memory_in_flight_is_bounded() {
     };
     let _first = hanging(1).await;
     let _second = hanging(2).await;
-    let mut admitted = 0;
-    for _ in 0..500 {
-        admitted = running.agent.in_flight_bytes();
-        if admitted > 2 << 20 {
-            break;
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(2)).await;
-    }
-    assert!(admitted > 2 << 20);
+    until("both are admitted", || running.agent.in_flight_bytes() > 2 << 20).await;
     let refused = refusal(&running.agent, header(vendor, copy(1, 3), 1 << 20, 1)).await;
     assert_eq!(refused, ChunkRefusal::Overloaded);
     assert!(

@@ -8,6 +8,7 @@
 
 mod common;
 
+use common::cluster::until;
 use common::*;
 use futures::StreamExt;
 use rand::rngs::StdRng;
@@ -71,14 +72,10 @@ async fn erase_orders_are_durable_signed_idempotent_and_give_the_room_back() {
     let again = put(&running.agent, copies[50], &stored(8192, 1), 8192, 1).await;
     assert!(matches!(again, Err(ChunkRefusal::Header(_))), "{again:?}");
     let bound = 2 * 2 * (64 << 20) + (8 << 20);
-    for _ in 0..400 {
-        if du(dir.path()) < bound {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    let now = du(dir.path());
-    assert!(now < bound, "{now} bytes are still taken, of {full}");
+    until(&format!("less than {bound} of {full} bytes are taken"), || {
+        du(dir.path()) < bound
+    })
+    .await;
     running.stop().await;
     let running = start(dir.path(), 2, &metad).await;
     assert_eq!(
@@ -138,7 +135,11 @@ async fn closing_a_lease_refuses_judges_erases_and_keeps_and_survives_the_index(
     let late = put(&agent, copy(1, 1000), &stored(100, 1), 100, 1).await;
     assert_eq!(late, Err(ChunkRefusal::LeaseClosed(LeaseId(1))));
     let here = async |agent: &Arc<Agent>| {
-        let all = agent.list_copies(None, 2000).await.unwrap();
+        let mut all = agent.list_copies(None, 2000).await.unwrap();
+        // Compaction may move pieces on their device at any time.
+        for piece in all.iter_mut().flat_map(|copy| &mut copy.pieces) {
+            (piece.segment, piece.offset) = (0, 0);
+        }
         all.into_iter()
             .filter(|copy| !copy.pieces.is_empty())
             .collect::<Vec<_>>()
@@ -199,12 +200,7 @@ async fn a_vendor_that_was_away_is_reconciled_before_it_serves_and_leaves_the_un
         ChunkRefusal::NotReady
     );
     metad.with(|state| state.silent = false);
-    for _ in 0..1000 {
-        if agent.is_ready() {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    until("the agent is ready", || agent.is_ready()).await;
     let left: Vec<CopyId> = agent
         .list_copies(None, 10)
         .await
@@ -404,8 +400,7 @@ async fn a_piece_whose_device_fails_goes_to_another_and_the_device_is_reported()
         .await;
     // Room again.
     devices[2].set_faults(Faults::default());
-    running.agent.kick();
-    tokio::time::sleep(Duration::from_millis(200)).await;
+    metad.exchange(&running.agent).await;
     put_ok(&running.agent, copy(1, 51), 8192, 1).await;
     running.stop().await;
 }
@@ -598,11 +593,13 @@ async fn random_puts_erases_closes_and_restarts_agree_with_a_map() {
         .values()
         .map(|plaintext| ullage_model::units::room(*plaintext, 4))
         .sum();
-    tokio::time::sleep(Duration::from_millis(2500)).await;
-    let allocated: u64 = devices.iter().map(|device| device.space().allocated).sum();
-    assert!(
-        allocated <= live * 4 / 3 + 2 * 2 * (1 << 20) + (1 << 20),
-        "SEED={seed}: {allocated} for {live}"
-    );
+    until(
+        &format!("SEED={seed}: little more than {live} bytes are taken"),
+        || {
+            let allocated: u64 = devices.iter().map(|device| device.space().allocated).sum();
+            allocated <= live * 4 / 3 + 2 * 2 * (1 << 20) + (1 << 20)
+        },
+    )
+    .await;
     running.stop().await;
 }

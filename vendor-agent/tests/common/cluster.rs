@@ -360,13 +360,15 @@ impl Running {
 
     pub async fn end(self) {
         self.stop.cancel();
+        let agent = Arc::clone(self.service.agent());
         self.service.ended().await.unwrap();
+        super::close(agent).await;
     }
 }
 
-/// Waits until `wanted` holds.
+/// Waits until `wanted` holds, a minute at least.
 pub async fn until(what: &str, wanted: impl Fn() -> bool) {
-    for _ in 0..4000 {
+    for _ in 0..12_000 {
         if wanted() {
             return;
         }

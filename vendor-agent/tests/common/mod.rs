@@ -16,7 +16,6 @@ use futures::future::BoxFuture;
 use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, Weak};
-use std::time::Duration;
 use tokio::sync::watch;
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::codec;
@@ -145,13 +144,16 @@ impl FakeMetad {
 
     /// Waits until `wanted` holds.
     pub async fn until(&self, what: &str, wanted: impl Fn(&MetadState) -> bool) {
-        for _ in 0..2000 {
-            if self.with(|state| wanted(state)) {
-                return;
-            }
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-        panic!("waited in vain for: {what}");
+        cluster::until(what, || self.with(|state| wanted(state))).await;
+    }
+
+    /// Waits until the agent has obeyed what holds now, and has reported its devices as they are now. That takes two reports:
+    /// the first may be under way already.
+    pub async fn exchange(&self, agent: &Agent) {
+        let before = self.with(|state| state.answered);
+        agent.kick();
+        self.until("two more reports", |state| state.answered >= before + 2)
+            .await;
     }
 
     pub fn order_close(&self, lease: LeaseId) {
@@ -356,16 +358,13 @@ impl Running {
     pub async fn stop(self) {
         self.stop.send(true).unwrap();
         self.task.await.unwrap().unwrap();
-        let weak = Arc::downgrade(&self.agent);
-        drop(self.agent);
-        for _ in 0..400 {
-            if weak.strong_count() == 0 {
-                return;
-            }
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-        panic!("somebody still holds the agent");
+        close(self.agent).await;
     }
+}
+
+/// Drops an agent that has stopped, as its last holder. Dropped by another thread, it might still lock its directory at the next start.
+async fn close(agent: Arc<Agent>) {
+    cluster::until("nobody else holds the agent", || Arc::strong_count(&agent) == 1).await;
 }
 
 pub fn config(data: &Path, devices: usize) -> Config {
@@ -414,18 +413,13 @@ pub async fn start_with(
         .insert(metad.vendor, Arc::downgrade(&agent));
     let (stop, stopped) = watch::channel(false);
     let task = tokio::spawn(Arc::clone(&agent).run(stopped));
-    for _ in 0..4000 {
-        if agent.is_ready() {
-            return Running {
-                agent,
-                metad,
-                stop,
-                task,
-            };
-        }
-        tokio::time::sleep(Duration::from_millis(2)).await;
+    cluster::until("the agent is ready", || agent.is_ready()).await;
+    Running {
+        agent,
+        metad,
+        stop,
+        task,
     }
-    panic!("the agent does not become ready");
 }
 
 pub async fn start(data: &Path, devices: usize, metad: &Arc<FakeMetad>) -> Running {
@@ -635,7 +629,11 @@ pub fn du(path: &Path) -> u64 {
     let mut bytes = 0;
     for entry in std::fs::read_dir(path).unwrap() {
         let entry = entry.unwrap();
-        let found = entry.metadata().unwrap();
+        let found = match entry.metadata() {
+            // Compaction has removed it since it was listed.
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
+            found => found.unwrap(),
+        };
         bytes += if found.is_dir() {
             du(&entry.path())
         } else {
@@ -653,15 +651,11 @@ pub fn copy_tree(from: &Path, to: &Path) {
         let target = to.join(entry.file_name());
         if entry.file_type().unwrap().is_dir() {
             copy_tree(&entry.path(), &target);
-        } else if std::fs::copy(entry.path(), &target).is_err() {
-            // A file of the index that was deleted, or a segment in the making that got its name, while the tree was
-            // copied: nothing that was acknowledged before lies in it.
-            let in_the_making = entry
-                .path()
-                .extension()
-                .is_some_and(|extension| extension == "tmp");
-            assert!(
-                from.ends_with("index") || in_the_making,
+        } else if let Err(error) = std::fs::copy(entry.path(), &target) {
+            // Deleted or renamed since it was listed.
+            assert_eq!(
+                error.kind(),
+                std::io::ErrorKind::NotFound,
                 "{}",
                 entry.path().display()
             );
