@@ -315,7 +315,13 @@ impl Metad {
     /// The network, on the way there.
     async fn arrive(&self) -> Result<(), MetadError> {
         let faults = self.faults.lock().unwrap().clone();
-        tokio::time::sleep(faults.slow + Duration::from_millis(self.random.below(3))).await;
+        if !faults.slow.is_zero() {
+            // In steps: after a stall of the whole process, shorter timers still end well before this one.
+            for _ in 0..10 {
+                tokio::time::sleep(faults.slow / 10).await;
+            }
+        }
+        tokio::time::sleep(Duration::from_millis(self.random.below(3))).await;
         if self.random.percent(faults.unavailable) {
             return Err(MetadError::Unavailable("no leader".to_owned()));
         }
@@ -751,4 +757,11 @@ pub fn copies_in_fat(
         (vendor, copies)
     };
     vendors.iter().copied().map(copies).collect()
+}
+
+/// Vendors at which the FAT names copies. Placement is random: no number of chunks makes sure that a given one is among them.
+pub fn holders(metad: &Metad) -> Vec<VendorId> {
+    let mut copies = copies_in_fat(metad, &metad.agents.vendors());
+    copies.retain(|_, copies| !copies.is_empty());
+    copies.into_keys().collect()
 }

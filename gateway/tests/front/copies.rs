@@ -247,18 +247,21 @@ async fn bytes_are_read_once_though_settings_change_meanwhile() {
         (&part, vec![range]),
         (&moved_part, vec![]),
     ] {
-        let before = gateway.agents.reads();
+        let before = read_bytes(&gateway).await;
         copy(&client, target, "from/key", &headers).await.expect(200);
-        let once = gateway.agents.reads() - before;
+        let once = read_bytes(&gateway).await - before;
         assert!(once > 0, "{target}: nothing is read");
         // Settings that settle, and such that do not: in neither case are bytes read for each attempt.
         for (changes, status) in [(2, 200), (1000, 409)] {
             gateway.metad.set_faults(changing(changes));
-            let before = gateway.agents.reads();
+            let before = read_bytes(&gateway).await;
             let copied = copy(&client, target, "from/key", &headers).await;
-            let reads = gateway.agents.reads() - before;
+            let reads = read_bytes(&gateway).await - before;
             assert_eq!(copied.status, status, "{target}: {}", copied.text());
-            assert!(reads < 2 * once, "{target}: {reads} reads in place of {once}");
+            assert!(
+                reads < 2 * once,
+                "{target}: {reads} bytes read in place of {once}"
+            );
             gateway.metad.set_faults(MetadFaults::default());
         }
     }
@@ -292,4 +295,13 @@ async fn a_plus_in_the_name_of_the_source_is_a_blank() {
     let absent = copy(&client, "/goal/copy", "from/no+file.txt", &[]).await;
     absent.expect_error(404, "NoSuchKey");
     assert_eq!(absent.element("Key").as_deref(), Some("no file.txt"));
+}
+
+/// Bytes that the gateway has read. Requests to vendors would not do: a slow one is hedged by a second.
+async fn read_bytes(gateway: &Gateway) -> u64 {
+    let metrics = gateway.admin_client().unsigned("GET", "/metrics").await.text();
+    let value = metrics
+        .lines()
+        .find_map(|line| line.strip_prefix("ullage_gateway_read_bytes_total "));
+    value.expect("the metric").parse().expect("a number")
 }

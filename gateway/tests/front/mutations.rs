@@ -7,14 +7,14 @@ use super::random::Random;
 use super::{Gateway, REGION, SECRET_KEY};
 use aws_sigv4::sign::v4::{calculate_signature, generate_signing_key};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use ullage_gateway::api::s3::checksum::{Checksum, ChecksumAlgorithm};
 
-/// How long is tried.
-const TRIED_FOR: Duration = Duration::from_secs(8);
+/// Requests that are tried. About one in five is still good.
+const TRIES: usize = 250;
 /// How long the gateway may take until it has answered and closed.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(30);
-/// How long is waited for an answer before the connection is ended.
+/// How long is waited for an answer to an unfinished request before the connection is ended.
 const HEARD_WITHIN: Duration = Duration::from_millis(200);
 /// The object that is there, and what it holds.
 const KEPT: (&str, &[u8]) = ("/mutations/kept", b"as it was");
@@ -268,12 +268,34 @@ fn mutate(random: &Random, bytes: &mut Vec<u8>) {
     }
 }
 
+/// Whether a head has ended and the body that it announces is there. Such a request may be carried out, so ending its connection
+/// early would leave a change without an answer.
+fn is_whole(bytes: &[u8]) -> bool {
+    let Some(end) = bytes.windows(4).position(|window| window == b"\r\n\r\n") else {
+        return false;
+    };
+    let head = String::from_utf8_lossy(&bytes[..end]).to_lowercase();
+    let body = &bytes[end + 4..];
+    if head.contains("\ntransfer-encoding:") {
+        return body.ends_with(b"\r\n\r\n");
+    }
+    let mut lengths = head
+        .lines()
+        .filter_map(|line| line.strip_prefix("content-length:")?.trim().parse::<usize>().ok());
+    lengths.all(|length| length <= body.len())
+}
+
 /// The statuses of all answers to these bytes.
 async fn statuses(client: &Client, bytes: &[u8]) -> Vec<u16> {
     let mut connection = client.connect().await;
     connection.send(bytes).await;
     // Who ends the connection at once wants no answer. One who waits for more gets none before that.
-    let first = tokio::time::timeout(HEARD_WITHIN, connection.read());
+    let patience = if is_whole(bytes) {
+        ANSWERED_WITHIN
+    } else {
+        HEARD_WITHIN
+    };
+    let first = tokio::time::timeout(patience, connection.read());
     let mut answers = first.await.unwrap_or_default();
     connection.finish_sending().await;
     let rest = tokio::time::timeout(ANSWERED_WITHIN, connection.rest());
@@ -351,8 +373,8 @@ async fn requests_that_are_nearly_right_change_nothing_when_they_are_refused() {
         store.restore().await;
     }
     let mut before = state(&store).await;
-    let (until, mut refused, mut done) = (Instant::now() + TRIED_FOR, 0, 0);
-    while Instant::now() < until {
+    let (mut refused, mut done) = (0, 0);
+    for _ in 0..TRIES {
         let deep = random.percent(50);
         let which = random.below(WITH_DOCUMENT + 2 * DOCUMENTS.len() as u64);
         let mut bytes = store.request(which, deep.then_some(&random));

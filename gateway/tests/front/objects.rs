@@ -435,7 +435,8 @@ async fn objects_of_many_chunks_and_parts_come_back() {
 async fn what_does_not_verify_is_an_error_or_a_cut_connection_and_never_a_short_answer() {
     let gateway = Gateway::start().await;
     let client = bucket(&gateway).await;
-    let body = content(64 * MIB);
+    // Several times what is read ahead and what sockets hold.
+    let body = content(32 * MIB);
     client.send("PUT", "/first/large", &[], &body).await.expect(200);
     client
         .send("PUT", "/first/one-frame", &[], &body[..10_000])

@@ -2,6 +2,7 @@
 
 use super::Gateway;
 use super::agents::Proving;
+use super::metad::holders;
 use std::collections::BTreeSet;
 use ullage_gateway::data::proof::{Answer, is_signed};
 use ullage_model::codec;
@@ -12,10 +13,8 @@ use ullage_model::wire::chunk::PublicKey;
 use ullage_model::wire::proof::{STORAGE_CONTEXT, StorageList};
 
 const MIB: usize = 1 << 20;
-/// The vendor that lies.
-const LIAR: VendorId = VendorId(1);
 
-/// A store with an object of eight chunks, so that each vendor has some.
+/// A store with an object of eight chunks.
 async fn filled() -> Gateway {
     let gateway = Gateway::start_upgraded().await;
     let client = gateway.client();
@@ -109,6 +108,7 @@ async fn every_vendor_signs_for_its_copies_and_for_this_proof() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_vendor_signs_instead_is_no_receipt() {
     let gateway = filled().await;
+    let liar = holders(&gateway.metad)[0];
     // From now on there is an old receipt of everybody.
     proof(&gateway, 1).await;
     for lie in [
@@ -118,15 +118,15 @@ async fn what_a_vendor_signs_instead_is_no_receipt() {
         Proving::OtherVendor,
         Proving::OtherKey,
     ] {
-        gateway.agents.set_proving(LIAR, lie);
+        gateway.agents.set_proving(liar, lie);
         let answer = proof(&gateway, 2).await;
-        let (missing, why) = missing_at(&answer, LIAR);
-        assert_eq!(missing, copies_at(&answer, LIAR), "{lie:?}");
+        let (missing, why) = missing_at(&answer, liar);
+        assert_eq!(missing, copies_at(&answer, liar), "{lie:?}");
         assert!(!missing.is_empty());
         let words = "its receipt is not what it was asked to sign";
         assert_eq!(why, BTreeSet::from([words]), "{lie:?}");
         let receipts = &answer.proved.receipts;
-        assert!(receipts.iter().all(|receipt| receipt.vendor != LIAR.0), "{lie:?}");
+        assert!(receipts.iter().all(|receipt| receipt.vendor != liar.0), "{lie:?}");
         assert_eq!(answer.proved.missing.len(), missing.len(), "the others do sign");
     }
 }
@@ -134,16 +134,17 @@ async fn what_a_vendor_signs_instead_is_no_receipt() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_with_other_bytes_is_reported_as_damaged_and_one_that_is_away_is_not() {
     let gateway = filled().await;
-    gateway.agents.set_down(LIAR, true);
+    let liar = holders(&gateway.metad)[0];
+    gateway.agents.set_down(liar, true);
     let answer = proof(&gateway, 1).await;
-    assert_eq!(missing_at(&answer, LIAR).0, copies_at(&answer, LIAR));
-    gateway.agents.set_down(LIAR, false);
+    assert_eq!(missing_at(&answer, liar).0, copies_at(&answer, liar));
+    gateway.agents.set_down(liar, false);
     let answer = proof(&gateway, 2).await;
     assert!(answer.proved.missing.is_empty(), "silence is no loss");
-    gateway.agents.set_proving(LIAR, Proving::WrongDigest);
+    gateway.agents.set_proving(liar, Proving::WrongDigest);
     let answer = proof(&gateway, 3).await;
-    let (missing, why) = missing_at(&answer, LIAR);
-    assert_eq!(missing, copies_at(&answer, LIAR));
+    let (missing, why) = missing_at(&answer, liar);
+    assert_eq!(missing, copies_at(&answer, liar));
     assert_eq!(why, BTreeSet::from(["it has other bytes than were stored"]));
     // Reports are on their way for a moment.
     for _ in 0..200 {
@@ -152,5 +153,5 @@ async fn a_copy_with_other_bytes_is_reported_as_damaged_and_one_that_is_away_is_
         }
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
-    assert_eq!(damaged(&gateway), vec![LIAR; missing.len()]);
+    assert_eq!(damaged(&gateway), vec![liar; missing.len()]);
 }

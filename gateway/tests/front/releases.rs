@@ -422,10 +422,10 @@ async fn an_object_of_parts_is_read_once_more_for_its_digest() {
 async fn a_vendor_that_is_away_signs_later_and_one_that_lies_is_found_out() {
     let gateway = Gateway::start_upgraded().await;
     let client = bucket(&gateway).await;
-    // Enough chunks that each vendor has some.
-    let bytes = content(24 * MIB);
-    let (away, liar) = (VendorId(1), VendorId(2));
+    let bytes = content(8 * MIB);
     let token = offered(&client, "/cellar/key", &bytes).await;
+    let holders = super::metad::holders(&gateway.metad);
+    let (away, liar) = (holders[0], holders[1]);
     gateway.agents.set_erasing(away, Erasing::Away);
     gateway.agents.set_erasing(liar, Erasing::Lies);
     let md5 = digest(ChecksumAlgorithm::Md5, &bytes);
@@ -453,7 +453,7 @@ async fn a_vendor_that_is_away_signs_later_and_one_that_lies_is_found_out() {
     gateway.agents.set_erasing(away, Erasing::Honest);
     let document = receipts_when(&client, "/cellar/key", &token, is_done).await;
     assert_eq!(of(&document, away).unwrap()["asked_again"], "gone", "{document}");
-    assert_eq!(sum(&document, "copies"), 48);
+    assert_eq!(sum(&document, "copies"), 16);
     let metrics = gateway.admin_client().unsigned("GET", "/metrics").await;
     let told = metrics.text().lines().any(|line| {
         line.strip_prefix("ullage_gateway_erased_copies_served_total ")

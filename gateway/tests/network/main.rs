@@ -26,8 +26,9 @@ use harness::{Harness, ROOT, Setup, parts};
 use metad::Metad;
 use random::Random;
 use servers::{Node, Served};
+use std::net::Ipv4Addr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 use ullage_gateway::cluster::agent_client::AgentClient as _;
 use ullage_gateway::cluster::local_fats::LocalFats as _;
@@ -133,9 +134,11 @@ impl Cluster {
     }
 }
 
-/// A port that nobody listens at.
+/// A port that nobody listens at, of a loopback address of its own: one of 127.0.0.1 may go to any server or connection.
 async fn nobody() -> String {
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    static NEXT: AtomicU8 = AtomicU8::new(1);
+    let address = Ipv4Addr::new(127, 0, 2, NEXT.fetch_add(1, Ordering::Relaxed));
+    let listener = tokio::net::TcpListener::bind((address, 0)).await.unwrap();
     listener.local_addr().unwrap().to_string()
 }
 
@@ -209,19 +212,20 @@ async fn faults_of_vendors_are_worked_around_over_the_network_too() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_vendor_that_stops_in_the_middle_of_an_upload_is_left_within_seconds() {
-    let cluster = Cluster::start(4, 1).await;
-    let gateway = cluster.gateway(&cluster.addresses()).await;
-    let body = gateway.body(8 * CHUNK);
-    gateway.put("warm", &body).await.unwrap();
-    for round in 0..3 {
-        cluster.agents.set_stopped(VendorId(1 + round), true);
+    // Each in a cluster of its own, so that they are waited for at the same time.
+    let stop = async |vendor: VendorId| {
+        let cluster = Cluster::start(4, 1).await;
+        let gateway = cluster.gateway(&cluster.addresses()).await;
+        let body = gateway.body(8 * CHUNK);
+        gateway.put("warm", &body).await.unwrap();
+        cluster.agents.set_stopped(vendor, true);
         let began = Instant::now();
         gateway.put("key", &body).await.unwrap();
         let took = began.elapsed();
-        assert!(took < Duration::from_secs(20), "round {round} took {took:?}");
+        assert!(took < Duration::from_secs(30), "{vendor} took {took:?}");
         assert_eq!(gateway.get("key").await.unwrap().unwrap(), body);
-        cluster.agents.set_stopped(VendorId(1 + round), false);
-    }
+    };
+    futures::future::join_all([1, 2, 3].map(|number| stop(VendorId(number)))).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

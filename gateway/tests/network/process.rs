@@ -1,7 +1,7 @@
 //! The whole gateway as a process runs it.
 
 use super::{Cluster, SECRET, nobody, until};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -27,9 +27,7 @@ fn secret_file(directory: &Path, name: &str, bytes: [u8; 32]) -> PathBuf {
 }
 
 async fn free_port() -> SocketAddr {
-    let text = nobody().await;
-    let port = text.parse::<SocketAddr>().unwrap().port();
-    SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port)
+    nobody().await.parse().unwrap()
 }
 
 async fn config(directory: &Path, metad: Vec<String>) -> GatewayConfig {
