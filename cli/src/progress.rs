@@ -1,7 +1,9 @@
 //! How far a long command is, on standard error: a bar on a terminal, a plain line now and then elsewhere.
 
 use crate::escape;
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
+use indicatif::{
+    HumanDuration, ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressState, ProgressStyle,
+};
 use std::io::Read;
 use std::time::{Duration, Instant};
 use ullage_model::units::in_words;
@@ -10,6 +12,8 @@ use ullage_model::units::in_words;
 const BAR_AFTER: Duration = Duration::from_secs(1);
 /// Before the first plain line, and between two.
 const LINE_EVERY: Duration = Duration::from_secs(10);
+/// A longer estimate only means that nothing has moved for a while.
+const ESTIMATE_MAX: Duration = Duration::from_secs(100 * 24 * 3600);
 /// Between two drawings of a bar.
 const TICK: Duration = Duration::from_millis(200);
 
@@ -103,14 +107,16 @@ impl Measure {
         let (all, figures) = match self {
             Self::Bytes(Some(all)) => (
                 Some(all),
-                "[{bar:20}] {bytes} of {total_bytes}, {eta} left".to_owned(),
+                "[{bar:20}] {bytes} of {total_bytes}{time_left}".to_owned(),
             ),
             Self::Bytes(None) => (None, "{spinner} {bytes}, {elapsed}".to_owned()),
             Self::Count(things) => (None, format!("{{spinner}} {{human_pos}} {things}, {{elapsed}}")),
             Self::Time => (None, "{spinner} {elapsed}".to_owned()),
         };
         let style = ProgressStyle::with_template(&format!("{{prefix}} {figures}  {{msg}}"));
-        let style = style.expect("the templates above are well formed");
+        let style = style
+            .expect("the templates above are well formed")
+            .with_key("time_left", time_left);
         let bar = ProgressBar::with_draw_target(all, ProgressDrawTarget::stderr())
             .with_style(style.progress_chars("=> ").tick_chars("|/-\\ "))
             .with_prefix(what.to_owned())
@@ -131,6 +137,15 @@ impl Measure {
             Self::Count(things) => format!("{done} {things}"),
             Self::Time => format!("{} s", elapsed.as_secs()),
         }
+    }
+}
+
+/// Nothing while there is no estimate: work that stands still is not about to end.
+fn time_left(state: &ProgressState, line: &mut dyn std::fmt::Write) {
+    let left = state.eta();
+    if !left.is_zero() && left < ESTIMATE_MAX {
+        // The line is in memory.
+        let _ = write!(line, ", {:#} left", HumanDuration(left));
     }
 }
 
