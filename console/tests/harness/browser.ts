@@ -76,6 +76,8 @@ export async function go(page: Page, route: string): Promise<void> {
 async function newContext(): Promise<BrowserContext> {
   browser ??= chromium.launch({
     executablePath: process.env.ULLAGE_CHROMIUM ?? execSync("command -v chromium").toString().trim(),
+    // In an ASCII locale it gives up the names of downloads that have other characters.
+    env: { ...process.env, LC_ALL: "C.UTF-8" },
     args: [
       "--disable-gpu",
       "--no-proxy-server",
@@ -91,7 +93,20 @@ async function newContext(): Promise<BrowserContext> {
   context.setDefaultTimeout(PATIENCE_MS);
   // tsx wraps named functions in this helper, also in those that tests send to the page.
   await context.addInitScript("globalThis.__name = (named) => named");
+  await context.addInitScript(keepClicks);
   return context;
+}
+
+/** In a page. One that is still loading may shift between a mouse button's way down and its way up, which loses the click. */
+function keepClicks(): void {
+  let pressed: HTMLElement | null = null;
+  addEventListener("mousedown", ({ target }) => {
+    pressed = (target as Element).closest<HTMLElement>("a, button, input");
+  });
+  addEventListener("click", (event) => {
+    // Clicks by keyboard or script have no count.
+    if (event.detail && pressed && !event.composedPath().includes(pressed)) pressed.click();
+  });
 }
 
 async function watch(context: BrowserContext, origins: string[]): Promise<string[]> {

@@ -2,7 +2,9 @@
 
 import assert from "node:assert/strict";
 import { createHash, randomBytes } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
 import aws4 from "aws4";
+import { PATIENCE_MS } from "./wait";
 
 export interface Keys {
   accessKey: string;
@@ -20,14 +22,20 @@ interface Content {
   headers?: Record<string, string>;
 }
 
-/** S3's answer, whatever its status. `path` is percent-encoded, and may have a query. */
-export function tryS3(
+/** S3's answer, whatever its status; a 503 is tried again, as SDKs do. `path` is percent-encoded, and may have a query. */
+export async function tryS3(
   target: Target,
   method: string,
   path: string,
   content: Content = {},
 ): Promise<Response> {
-  return signed(target, "s3", method, new URL(target.s3Url + path), content);
+  const deadline = performance.now() + PATIENCE_MS;
+  for (;;) {
+    const response = await signed(target, "s3", method, new URL(target.s3Url + path), content);
+    if (response.status !== 503 || performance.now() > deadline) return response;
+    await response.arrayBuffer();
+    await sleep(100);
+  }
 }
 
 /** The body of S3's answer, which must be a success. */
