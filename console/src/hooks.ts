@@ -2,6 +2,9 @@
 
 import { useCallback, useEffect, useRef, useState } from "preact/hooks";
 
+/** A connection that hangs fails only after minutes, if ever. What is kept up to date counts as outdated after this. */
+const OVERDUE_MS = 20_000;
+
 export interface Resource<T> {
   /** The last answer. It stays while the next is on its way, and when that fails. */
   data?: T;
@@ -29,14 +32,18 @@ export function useLoad<T>(
     const controller = new AbortController();
     const { signal } = controller;
     let timer: ReturnType<typeof setTimeout> | undefined;
+    const fail = (error: unknown) => {
+      if (!signal.aborted) setState((old) => ({ key, data: old.key === key ? old.data : undefined, error }));
+    };
     const run = async () => {
+      if (everyMs) timer = setTimeout(() => fail(new Error("The store's answer is overdue.")), OVERDUE_MS);
       try {
         const data = await latest.current(signal);
         if (!signal.aborted) setState({ key, data });
       } catch (error) {
-        if (!signal.aborted)
-          setState((old) => ({ key, data: old.key === key ? old.data : undefined, error }));
+        fail(error);
       }
+      clearTimeout(timer);
       if (everyMs && !signal.aborted) timer = setTimeout(runWhenVisible, everyMs);
     };
     const runWhenVisible = () => {

@@ -1,6 +1,7 @@
 // The policy that the store's root gives a user, as `ullage admin user policy` does.
 
 import { useState } from "preact/hooks";
+import { requireUnchanged } from "../api/unchanged";
 import { useLoad } from "../hooks";
 import { PolicyEditor } from "../policy/PolicyEditor";
 import { Button, Card, CopyBlock, FormDialog, Loaded, SelectField, toast } from "../ui";
@@ -11,9 +12,14 @@ const ABOUT = "What the user may do in S3, before groups and other policies add 
 export function BaseAccessCard({ user }: { user: string }) {
   const access = useLoad(() => getBaseAccess(user), [user]);
   const [draft, setDraft] = useState<BaseAccess>();
+  const [began, setBegan] = useState<BaseAccess>();
+  const edit = () => {
+    setBegan(access.data);
+    setDraft(access.data);
+  };
   const save = async (changed: BaseAccess) => {
+    requireUnchanged("the base access", began, await getBaseAccess(user));
     await setBaseAccess(user, changed);
-    access.reload();
     toast("Base access saved.");
   };
   return (
@@ -22,7 +28,7 @@ export function BaseAccessCard({ user }: { user: string }) {
       description={ABOUT}
       actions={
         access.data && (
-          <Button small onClick={() => setDraft(access.data)}>
+          <Button small onClick={edit}>
             Change access
           </Button>
         )
@@ -38,7 +44,7 @@ export function BaseAccessCard({ user }: { user: string }) {
           title="Change access"
           action="Save"
           wide={draft.kind === "document"}
-          onSubmit={() => save(draft)}
+          onSubmit={() => save(draft).finally(access.reload)}
           onClose={() => setDraft(undefined)}
         >
           <BaseAccessFields value={draft} onChange={setDraft} />

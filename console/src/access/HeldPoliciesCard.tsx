@@ -3,6 +3,7 @@
 import { useState } from "preact/hooks";
 import { iam } from "../api/client";
 import { useSession } from "../api/session";
+import { requireUnchanged } from "../api/unchanged";
 import { useLoad } from "../hooks";
 import { Button, Card, Confirm, Loaded, Notice, Table, toastError } from "../ui";
 import { ChooseDialog } from "./ChooseDialog";
@@ -32,6 +33,7 @@ export function HeldPoliciesCard(holder: Holder) {
     inlineDocument(holder, name).then((document) => setDraft({ name, document }), toastError);
   const save = async ({ name, document }: PolicyDraft) => {
     if (draft === NEW_POLICY) await requireNewInline(holder, name);
+    else requireUnchanged("the policy", draft?.document, await inlineDocument(holder, name));
     await iam(`Put${holder.kind}Policy`, { ...named(holder), PolicyName: name, PolicyDocument: document });
     held.reload();
   };

@@ -3,6 +3,7 @@
 import { useState } from "preact/hooks";
 import { iam } from "../api/client";
 import { ApiError } from "../api/http";
+import { requireUnchanged } from "../api/unchanged";
 import { formatDate } from "../format";
 import { useLoad } from "../hooks";
 import { indentPolicy } from "../policy/PolicyEditor";
@@ -36,7 +37,11 @@ const MOST_CHARACTERS = 6144;
 
 export function PolicyPage({ arn }: { arn: string }) {
   const policy = useLoad(() => load(arn), [arn]);
-  const [editing, setEditing] = useState(false);
+  const [editing, setEditing] = useState<string>();
+  const save = async (document: string, oldest?: PolicyVersion) => {
+    requireUnchanged("the policy", editing, (await load(arn)).document);
+    await addVersion(arn, document, oldest);
+  };
   const name = arn.slice(arn.lastIndexOf("/") + 1);
   return (
     <>
@@ -50,7 +55,7 @@ export function PolicyPage({ arn }: { arn: string }) {
             <DeleteButton what="policy" name={name} list="policies" onDelete={() => deletePolicy(arn)}>
               The policy is deleted with all its versions.
             </DeleteButton>
-            <Button kind="primary" icon="edit" onClick={() => setEditing(true)}>
+            <Button kind="primary" icon="edit" onClick={() => setEditing(policy.data?.document)}>
               Edit policy
             </Button>
           </>
@@ -66,9 +71,9 @@ export function PolicyPage({ arn }: { arn: string }) {
             {versions.length > 1 && <VersionsCard arn={arn} versions={versions} onChange={policy.reload} />}
             {editing && (
               <PolicyDialog
-                draft={{ name, document }}
-                onSave={(draft) => addVersion(arn, draft.document, oldest).finally(policy.reload)}
-                onClose={() => setEditing(false)}
+                draft={{ name, document: editing }}
+                onSave={(draft) => save(draft.document, oldest).finally(policy.reload)}
+                onClose={() => setEditing(undefined)}
               >
                 {oldest && (
                   <Notice>

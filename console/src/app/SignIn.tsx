@@ -14,7 +14,8 @@ export function SignIn({ ended, startError }: { ended?: Session; startError: unk
   useLayoutEffect(() => form.current?.querySelector<HTMLElement>("input:invalid")?.focus(), []);
   const submit = (event: Event) => {
     event.preventDefault();
-    run(() => signIn({ access_key: accessKey.trim(), secret_key: secretKey.trim() }));
+    // The gateway drops pasted blanks: only it knows whether they are part of the secret.
+    run(() => signIn({ access_key: accessKey, secret_key: secretKey }));
   };
   return (
     <main class="sign-in">

@@ -2,6 +2,7 @@
 
 import { useState } from "preact/hooks";
 import { admin } from "../api/client";
+import { requireUnchanged } from "../api/unchanged";
 import { useAction } from "../hooks";
 import { Button, Dialog, ErrorNotice, FormDialog, Notice, TextField, toast } from "../ui";
 import { type Forecast, forecast } from "./forecast";
@@ -13,11 +14,11 @@ const MOST_PIECES = 16;
 
 export function ClassDialog({
   known,
-  onSaved,
+  reload,
   onClose,
 }: {
   known?: StorageClass;
-  onSaved: () => void;
+  reload: () => void;
   onClose: () => void;
 }) {
   const [draft, setDraft] = useState(() => draftOf(known));
@@ -32,9 +33,9 @@ export function ClassDialog({
     });
   };
   const save = async ({ rule }: Forecast) => {
+    requireUnchanged("this class", draftOf(known), draftOf(await storedClass(name)));
     await admin("PUT", `classes/${name}`, { body: rule });
     toast(`Class ${name} saved.`);
-    onSaved();
     onClose();
   };
   if (outlook) {
@@ -43,7 +44,7 @@ export function ClassDialog({
         title={`Save ${name}?`}
         action="Save"
         danger={outlook.warnings.length > 0}
-        onSubmit={() => save(outlook)}
+        onSubmit={() => save(outlook).finally(reload)}
         onClose={() => setOutlook(undefined)}
       >
         {outlook.summary.map((line) => (
@@ -145,10 +146,14 @@ function RuleFields({
   );
 }
 
+async function storedClass(name: string): Promise<StorageClass | undefined> {
+  return (await admin<StorageClass[]>("GET", "classes")).find((known) => known.name === name);
+}
+
 /** The admin API would replace a class of that name. */
 async function requireNew(name: string): Promise<void> {
   if (!/^[\w-]+$/.test(name)) throw new Error("The name of a class has only letters, digits, _ and -.");
-  if ((await admin<StorageClass[]>("GET", "classes")).some((known) => known.name === name)) {
+  if (await storedClass(name)) {
     throw new Error(`There is a class ${name} already. Edit it, or choose another name.`);
   }
 }

@@ -60,7 +60,7 @@ export function ClassesPage() {
         </Loaded>
       </Card>
       {editing && (
-        <ClassDialog known={editing.known} onSaved={classes.reload} onClose={() => setEditing(undefined)} />
+        <ClassDialog known={editing.known} reload={classes.reload} onClose={() => setEditing(undefined)} />
       )}
     </>
   );

@@ -2,6 +2,7 @@
 
 import { useState } from "preact/hooks";
 import { s3, s3Xml } from "../../api/client";
+import { requireUnchanged } from "../../api/unchanged";
 import { text } from "../../api/xml";
 import { useLoad } from "../../hooks";
 import { indentPolicy, PolicyEditor } from "../../policy/PolicyEditor";
@@ -96,8 +97,7 @@ async function read(bucket: string, signal?: AbortSignal): Promise<string> {
 }
 
 async function change(bucket: string, { before, after }: { before: string; after?: string }): Promise<void> {
-  if ((await read(bucket)) !== before)
-    throw new Error("Somebody has changed the policy meanwhile. Cancel, and look at it again.");
+  requireUnchanged("the policy", before, await read(bucket));
   const query = { bucket, policy: "" };
   await (after ? s3("PUT", query, await withChecksum(fitted(after.trim()))) : s3("DELETE", query));
 }

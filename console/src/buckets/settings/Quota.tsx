@@ -2,6 +2,7 @@
 
 import { useState } from "preact/hooks";
 import { admin } from "../../api/client";
+import { requireUnchanged } from "../../api/unchanged";
 import { exactBytes, formatBytes, formatCount, formatPercent, parseBytes, plural } from "../../format";
 import { useLoad } from "../../hooks";
 import { Button, Card, Facts, FormDialog, Loaded, Meter, TextField } from "../../ui";
@@ -16,13 +17,13 @@ export function Quota({ bucket }: { bucket: string }) {
     (signal) => admin<Usage>("GET", `buckets/${encodeURIComponent(bucket)}`, { signal }),
     [],
   );
-  const [editing, setEditing] = useState(false);
+  const [editing, setEditing] = useState<Usage>();
   return (
     <Card
       title="Quota"
       actions={
         usage.data && (
-          <Button small label="Edit quota" onClick={() => setEditing(true)}>
+          <Button small label="Edit quota" onClick={() => setEditing(usage.data)}>
             Edit
           </Button>
         )
@@ -38,7 +39,9 @@ export function Quota({ bucket }: { bucket: string }) {
                 Quota: <QuotaUse usage={now} />,
               }}
             />
-            {editing && <QuotaDialog usage={now} onSaved={usage.reload} onClose={() => setEditing(false)} />}
+            {editing && (
+              <QuotaDialog usage={editing} reload={usage.reload} onClose={() => setEditing(undefined)} />
+            )}
           </>
         )}
       </Loaded>
@@ -75,28 +78,21 @@ function Bound({ used, max, words }: { used: number; max: number; words: string 
   );
 }
 
-function QuotaDialog({
-  usage,
-  onSaved,
-  onClose,
-}: {
-  usage: Usage;
-  onSaved: () => void;
-  onClose: () => void;
-}) {
+function QuotaDialog({ usage, reload, onClose }: { usage: Usage; reload: () => void; onClose: () => void }) {
   const before = usage.quota_bytes === null ? "" : exactBytes(Number(usage.quota_bytes));
   const [size, setSize] = useState(before);
   const [versions, setVersions] = useState(String(usage.quota_objects ?? ""));
   const save = async () => {
     let bytes = usage.quota_bytes;
     if (size !== before) bytes = size.trim() ? parseBytes(size) : null;
+    const limits = (of: Usage) => [of.quota_bytes, of.quota_objects];
+    requireUnchanged("the quota", limits(usage), limits(await admin<Usage>("GET", `buckets/${usage.name}`)));
     await admin("PUT", `buckets/${usage.name}/quota`, {
       body: { bytes, objects: versions ? Number(versions) : null },
     });
-    onSaved();
   };
   return (
-    <FormDialog title="Quota" action="Save" onSubmit={save} onClose={onClose}>
+    <FormDialog title="Quota" action="Save" onSubmit={() => save().finally(reload)} onClose={onClose}>
       <p>Writes beyond a limit are refused. What is stored already stays.</p>
       <TextField
         label="Size limit"
