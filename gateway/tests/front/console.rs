@@ -189,7 +189,7 @@ async fn every_route_needs_a_session_and_every_change_its_token() {
             .expect(403);
         for token in [String::new(), other_token.clone()]
             .into_iter()
-            .filter(|_| *method != "GET")
+            .filter(|_| *method != "GET" || route.starts_with("v1/"))
         {
             let refused = Browser {
                 token,
@@ -200,6 +200,9 @@ async fn every_route_needs_a_session_and_every_change_its_token() {
             assert_eq!(refused.json()["code"], "InvalidToken", "{method} {route}");
         }
     }
+    root.send("GET", "session", &[("cookie", &root.cookie)], "")
+        .await
+        .expect(400);
     // The cookie is worth nothing outside the console, nor with any character changed.
     root.open("GET", "/v1/status", &[], "").await.expect(403);
     for (at, letter) in root.cookie.char_indices() {

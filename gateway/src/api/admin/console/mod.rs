@@ -129,7 +129,9 @@ impl Console {
             return Ok(Admitted::Own(None));
         }
         let user = self.signed_in(&head).await?;
-        if !matches!(parts.method, Method::GET | Method::HEAD) {
+        // Downloads and previews cannot send the token, and a page that was just loaded has none.
+        let reads = matches!(parts.method, Method::GET | Method::HEAD);
+        if !(reads && matches!(route, "/s3" | "/session")) {
             user.require_token(&head)?;
         }
         Ok(if route == "/s3" {

@@ -3,7 +3,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
-use std::collections::BTreeSet;
+use std::collections::{HashSet, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use subtle::ConstantTimeEq as _;
 use ullage_model::cluster_time::WallTime;
@@ -98,22 +98,32 @@ pub(super) fn same(one: &str, other: &str) -> bool {
 
 /// Sessions that were signed out at this gateway, so that a copy of their cookie is of no use here.
 #[derive(Debug, Default)]
-pub(super) struct SignedOut(Mutex<BTreeSet<(u64, u64)>>);
+pub(super) struct SignedOut(Mutex<Ids>);
+
+#[derive(Debug, Default)]
+struct Ids {
+    all: HashSet<u64>,
+    oldest_first: VecDeque<u64>,
+}
 
 impl SignedOut {
     pub(super) fn add(&self, session: &Session) {
-        let mut all = self.all();
-        if all.len() >= SIGNED_OUT_MAX {
-            all.pop_first();
+        let mut ids = self.ids();
+        if ids.all.insert(session.id) {
+            ids.oldest_first.push_back(session.id);
         }
-        all.insert((session.began_ms, session.id));
+        if ids.all.len() > SIGNED_OUT_MAX
+            && let Some(oldest) = ids.oldest_first.pop_front()
+        {
+            ids.all.remove(&oldest);
+        }
     }
 
     pub(super) fn contains(&self, session: &Session) -> bool {
-        self.all().contains(&(session.began_ms, session.id))
+        self.ids().all.contains(&session.id)
     }
 
-    fn all(&self) -> MutexGuard<'_, BTreeSet<(u64, u64)>> {
+    fn ids(&self) -> MutexGuard<'_, Ids> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

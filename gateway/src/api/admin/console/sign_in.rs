@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use tracing::info;
 use zeroize::ZeroizeOnDrop;
 
-/// The header that every request but GET and HEAD needs.
+/// The header with the session's token.
 const TOKEN: &str = "x-ullage-token";
 
 /// The document of `POST /console/api/session`.
@@ -73,7 +73,7 @@ impl Console {
     /// # Errors
     /// 401 without a session that holds; 503 when that cannot be told.
     pub(super) async fn signed_in(&self, head: &Head<'_>) -> Result<SignedIn<'_>> {
-        if let Some(cookie) = cookie(head)
+        if let Some(cookie) = cookie(head)?
             && let Some(session) = Session::parse(cookie)
             && session.left_ms(self.shared.clock.wall()) > 0
             && !self.signed_out.contains(&session)
@@ -193,18 +193,27 @@ fn cookie_name(head: &Head<'_>) -> String {
 }
 
 /// Cookies of other programs on the host come along, and need not be text.
-fn cookie<'a>(head: &Head<'a>) -> Option<&'a str> {
+///
+/// # Errors
+/// 400 for two: another page of the host has set one, perhaps to make the user work in its author's session.
+fn cookie<'a>(head: &Head<'a>) -> Result<Option<&'a str>> {
     let name = cookie_name(head);
     let lines = head.headers().get_all(header::COOKIE).iter();
-    lines
+    let mut found = lines
         .flat_map(|line| line.as_bytes().split(|byte| *byte == b';'))
-        .find_map(|pair| {
+        .filter_map(|pair| {
             std::str::from_utf8(pair)
                 .ok()?
                 .trim()
                 .strip_prefix(&name)?
                 .strip_prefix('=')
-        })
+        });
+    match (found.next(), found.next()) {
+        (first, None) => Ok(first),
+        _ => Err(AdminError::invalid(
+            "another page has set a cookie with the console's name: delete this host's cookies in the browser",
+        )),
+    }
 }
 
 /// Sets the cookie, or removes it. Without `Path` it is for the folder of this request, wherever a proxy has put that.
