@@ -5,6 +5,7 @@ mod accounts;
 mod arrivals;
 mod checkouts;
 pub mod classes;
+pub mod features;
 mod leases;
 mod objects;
 mod past;
@@ -14,10 +15,11 @@ mod uploads;
 mod versions;
 
 use crate::agents::Agent;
-use crate::support::{World, registration, sealed};
+use crate::support::{World, registration};
 use crate::{Action, Rule};
 use arrivals::Arrivals;
 use classes::OFFERS;
+use features::Features;
 use quota::Bounds;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -27,10 +29,10 @@ use ullage_model::fat::keys::SETTLED;
 use ullage_model::fat::query;
 use ullage_model::fat::query::ErasePermit;
 use ullage_model::fat::rows::{CopyState, LeaseState, SessionState, StoredChunk, VendorState};
-use ullage_model::ids::{BucketId, KekId, LeaseId, SessionId, VendorId};
+use ullage_model::ids::{BucketId, LeaseId, SessionId, VendorId};
 use ullage_model::limits::{CHUNK_BYTES_MIN, OUTCOME_KEPT_MS};
 use ullage_model::namespace::keys;
-use ullage_model::namespace::rows::{BucketRow, Quota, ROOT_USER, WrappedKey};
+use ullage_model::namespace::rows::{BucketRow, Quota, ROOT_USER};
 use ullage_model::rejection::Rejection;
 use ullage_model::step::{ReadRows, decode_row};
 use ullage_model::store::{Column, Direction, KeyRange, Read};
@@ -67,19 +69,13 @@ pub struct Cluster {
     uploads: Vec<Upload>,
     arrivals: Arrivals,
     bounds: Bounds,
+    features: Features,
     /// The leader's session, under which copies are made again.
     mover: Option<SessionId>,
 }
 
 fn pick<T>(items: &[T], number: u8) -> Option<usize> {
     usize::from(number).checked_rem(items.len())
-}
-
-fn wrapped_key() -> WrappedKey {
-    WrappedKey {
-        kek: KekId(1),
-        bytes: sealed(32),
-    }
 }
 
 impl Cluster {
@@ -116,6 +112,7 @@ impl Cluster {
             uploads: Vec::new(),
             arrivals: Arrivals::default(),
             bounds: Bounds::default(),
+            features: Features::default(),
             mover: None,
         };
         cluster.set_class(&rule);
@@ -365,6 +362,10 @@ impl Cluster {
                 gateway: number,
                 upload,
             } => self.abort_upload(gateway(number), upload),
+            Action::Feature {
+                gateway: number,
+                ref feature,
+            } => self.use_feature(gateway(number), feature),
             ref other => panic!("{other:?} is nobody's"),
         }
     }
@@ -420,6 +421,7 @@ impl Cluster {
             assert_eq!(self.world.decide(&Command::EndSession { session }), Reply::Done);
             self.world.abandon(session);
         }
+        self.mover = None;
         self.settle_down();
         self.keep_up_all();
         for agent in &self.agents {
@@ -489,6 +491,7 @@ impl Cluster {
         }
         self.forget_the_past();
         self.all_checkouts_are_forgotten();
+        self.finish_lifecycle();
         let gone = [
             Column::Leases,
             Column::EraseOrders,

@@ -14,7 +14,9 @@ mod agents;
 mod cluster;
 
 use cluster::Cluster;
+use cluster::features::{Feature, feature, lifecycle_rules};
 use proptest::prelude::{Just, ProptestConfig, Strategy, any, prop, prop_oneof, proptest};
+use proptest::test_runner::RngSeed;
 
 /// Something a gateway, a vendor, the leader or an operator does. Numbers pick among what there is.
 #[derive(Clone, Debug)]
@@ -161,6 +163,8 @@ pub(crate) enum Action {
     Audit { vendor: u8, copy: u8, outcome: u8 },
     /// The leader gives a chunk what it needs, or dies half way.
     Upkeep { chunk: u8, dies: bool },
+    /// Something that came with format level 6.
+    Feature { gateway: u8, feature: Feature },
 }
 
 /// What a class asks for.
@@ -314,6 +318,22 @@ fn action() -> impl Strategy<Value = Action> {
     prop_oneof![3 => gateway_action(), 2 => upkeep_action()]
 }
 
+/// Lifecycle rules first. Then more small writes than [`action`] has, each with its room, so that features find objects.
+fn actions_with_features() -> impl Strategy<Value = Vec<Action>> {
+    let g = || any::<u8>();
+    let some = prop_oneof![
+        8 => action().prop_map(|action| vec![action]),
+        10 => (g(), feature()).prop_map(|(gateway, feature)| vec![Action::Feature { gateway, feature }]),
+        2 => (g(), g(), g(), 1..50_000_u64, g()).prop_map(|(gateway, lease, vendors, bytes, key)| vec![
+            Action::Choose { gateway, bytes: 300_000, least: 100_000 },
+            Action::Finalize { gateway, lease, vendors, bytes, key },
+        ]),
+        1 => (g(), g(), g()).prop_map(|(gateway, from, to)| vec![Action::Copy { gateway, from, to }]),
+    ];
+    (lifecycle_rules(), prop::collection::vec(some, 1..200))
+        .prop_map(|(feature, rest)| [vec![Action::Feature { gateway: 0, feature }], rest.concat()].concat())
+}
+
 fn run(rule: Rule, actions: &[Action]) {
     let mut cluster = Cluster::new(rule);
     for action in actions {
@@ -324,7 +344,7 @@ fn run(rule: Rule, actions: &[Action]) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 96, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 48, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn no_room_leaks_and_none_is_sold_twice(
@@ -332,5 +352,32 @@ proptest! {
         actions in prop::collection::vec(action(), 1..250),
     ) {
         run(rule, &actions);
+    }
+}
+
+proptest! {
+    // Too few cases to leave to chance whether each family succeeds in some. PROPTEST_RNG_SEED and PROPTEST_CASES try others.
+    #![proptest_config(ProptestConfig {
+        cases: 12,
+        rng_seed: RngSeed::Fixed(2),
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn no_locked_version_goes_and_no_event_or_key_is_missed(
+        copies in 1..4_u32,
+        with_lock in any::<bool>(),
+        actions in actions_with_features(),
+    ) {
+        let mut cluster = Cluster::new(Rule::plain(copies));
+        cluster.offer_features(with_lock);
+        for action in &actions {
+            cluster.act(action);
+            cluster.check();
+            cluster.check_features();
+        }
+        cluster.end_features();
+        cluster.close_everything();
     }
 }

@@ -12,6 +12,13 @@ use ullage_model::fat::query;
 const BEGAN: WallTime = WallTime(1_797_980_400_000);
 
 impl Cluster {
+    /// What the gateways' clocks say: the same as the leader's, once that has looked at its own.
+    pub(super) fn now(&self) -> WallTime {
+        account::now(&self.world.rows, self.world.now())
+            .unwrap()
+            .unwrap_or(BEGAN)
+    }
+
     /// A leader whose clock is `ms` further than the last one's settles accounts.
     pub(super) fn settle_accounts(&mut self, ms: u64) {
         let rows = &self.world.rows;
@@ -21,8 +28,7 @@ impl Cluster {
         {
             return;
         }
-        let now = account::now(rows, self.world.now()).unwrap().unwrap_or(BEGAN);
-        let now = WallTime(now.0 + ms);
+        let now = WallTime(self.now().0 + ms);
         while self.world.decide(&Command::SettleAccounts { now }) == (Reply::Progress { more: true }) {}
         assert!(!account::is_due(&self.world.rows, now).unwrap());
     }

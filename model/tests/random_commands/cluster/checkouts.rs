@@ -1,7 +1,6 @@
 //! Objects that their users take back: the version goes, and nothing is kept of it for longer than it should be.
 
 use super::{Cluster, KEYS, ROOT};
-use ullage_model::cluster_time::WallTime;
 use ullage_model::command::{CheckOut, Command, Reply, SessionCommand};
 use ullage_model::fat::audit::AUDITS_LEVEL;
 use ullage_model::fat::checkout::{self, CHECKOUT_LEVEL};
@@ -34,7 +33,7 @@ impl Cluster {
             version: version.version(),
             id,
             expires: now,
-            now: WallTime(self.world.index),
+            now: self.now(),
         });
         let is_good = !late && matches!(version, VersionEntry::Object(_)) && self.level() >= CHECKOUT_LEVEL;
         let reply = self.submit(at, command);

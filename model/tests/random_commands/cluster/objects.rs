@@ -1,8 +1,7 @@
 //! Gateways and their blobs: chunks are sent to vendors first and committed after, or never.
 
-use super::{Cluster, KEYS, ROOT, wrapped_key};
+use super::{Cluster, KEYS, ROOT};
 use crate::support::{STANDARD, blob, chunk, sealed};
-use ullage_model::cluster_time::WallTime;
 use ullage_model::command::{
     Body, Conditions, CopyObject, CopySource, FinalizeObject, Reply, SessionCommand, SetObjectTags,
 };
@@ -111,7 +110,7 @@ impl Cluster {
             chunk_bytes: CHUNK_BYTES_MIN,
             first,
             chunks,
-            key: wrapped_key(),
+            key: self.wrapped_key(),
             class: self.world.placed(),
         }
     }
@@ -124,7 +123,7 @@ impl Cluster {
             blob: blob(self.gateways[at].session, self.gateways[at].blobs),
             plaintext_bytes,
             sealed: sealed(stored_bytes(plaintext_bytes)),
-            key: wrapped_key(),
+            key: self.wrapped_key(),
         };
         let command = self.finalize_object(body, key);
         self.submit(at, command);
@@ -138,7 +137,7 @@ impl Cluster {
             key: format!("key-{}", key % KEYS),
             conditions: Conditions::default(),
             random: 1,
-            now: WallTime(self.world.index),
+            now: self.now(),
             etag: Etag::Md5([0; 16]),
             checksum: None,
             class: STANDARD.to_owned(),
@@ -169,7 +168,7 @@ impl Cluster {
             key: name(to),
             conditions: Conditions::default(),
             random: 0,
-            now: WallTime(0),
+            now: self.now(),
             metadata: Metadata::default(),
             checksum: None,
         });

@@ -5,7 +5,7 @@ use crate::support::chunk;
 use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::{AddCopy, Command, Reply, SessionCommand};
 use ullage_model::fat::moves::{self, Need, Vendors};
-use ullage_model::fat::rows::{CopyPlace, Health, VendorState};
+use ullage_model::fat::rows::{CopyPlace, Health, StoredChunk, VendorState};
 use ullage_model::fat::{chunks, query};
 use ullage_model::ids::{CopyId, SessionId, VendorId};
 use ullage_model::limits::{LEASE_MS, MOVER_INSTANCE};
@@ -91,7 +91,7 @@ impl Cluster {
                 why,
             } => {
                 let (source, to) = (sources[0], targets[0]);
-                let Some(copy) = self.send_copy(&stored.row, to, dies) else {
+                let Some(copy) = self.send_copy(&stored, to, dies) else {
                     return false;
                 };
                 let add = AddCopy {
@@ -113,11 +113,13 @@ impl Cluster {
     /// Has a vendor store a copy under a lease of the leader's session; `None` if the leader dies then.
     fn send_copy(
         &mut self,
-        row: &ullage_model::fat::rows::ChunkRow,
+        StoredChunk { row, class, .. }: &StoredChunk,
         to: VendorId,
         dies: bool,
     ) -> Option<ullage_model::fat::rows::CopyRow> {
-        let class = self.class();
+        let class = query::class(&self.world.rows, class)
+            .unwrap()
+            .unwrap_or_else(|| self.class());
         let session = self.mover();
         let pieces = class
             .pieces

@@ -4,13 +4,14 @@ use super::{Cluster, KEYS, ROOT, pick};
 use crate::support::STANDARD;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
-use ullage_model::cluster_time::WallTime;
 use ullage_model::command::{
     Body, CompleteSlice, CompleteUpload, Conditions, FinalizePart, ListedPart, Reply, SessionCommand,
     UploadRef,
 };
 use ullage_model::ids::{ManifestId, SessionId};
 use ullage_model::limits::{COMPLETED_UPLOAD_KEPT_MS, PART_BYTES_MIN};
+use ullage_model::namespace::keys;
+use ullage_model::namespace::outbox::OutboxProblem;
 use ullage_model::namespace::rows::{Etag, Metadata};
 use ullage_model::rejection::Rejection;
 use ullage_model::store::{Column, Direction, KeyRange, Read};
@@ -44,7 +45,7 @@ impl Cluster {
             class: STANDARD.to_owned(),
             metadata: Metadata::default(),
             checksum: None,
-            now: WallTime(self.world.index),
+            now: self.now(),
         };
         match self.submit(at, create) {
             Reply::Upload(name) => self.uploads.push(Upload {
@@ -79,7 +80,7 @@ impl Cluster {
             key: known.key.clone(),
             upload: known.name,
             number,
-            now: WallTime(self.world.index),
+            now: self.now(),
             etag,
             checksum: None,
             body,
@@ -154,14 +155,14 @@ impl Cluster {
             manifest,
             conditions: Conditions::default(),
             random: 1,
-            now: WallTime(self.world.index),
+            now: self.now(),
             etag: Etag::Multipart([0; 16], 1),
             checksum: None,
             expected_bytes: None,
         });
         match self.submit(at, complete) {
             Reply::Stored { .. } => self.uploads[upload].open = false,
-            Reply::Refused(Rejection::QuotaExceeded) => {}
+            Reply::Refused(Rejection::QuotaExceeded | Rejection::Outbox(OutboxProblem::QueueFull(_))) => {}
             reply => assert!(is_not_decided(&reply), "complete: {reply:?}"),
         }
     }
@@ -185,6 +186,17 @@ impl Cluster {
             Reply::Done => assert!(std::mem::replace(&mut self.uploads[upload].open, false)),
             Reply::Refused(Rejection::NoSuchUpload) => assert!(!self.uploads[upload].open),
             reply => assert!(is_not_decided(&reply), "abort: {reply:?}"),
+        }
+    }
+
+    /// A lifecycle rule may have aborted some.
+    pub(super) fn note_aborted_uploads(&mut self) {
+        for known in &mut self.uploads {
+            let row = self
+                .world
+                .rows
+                .get(Column::Uploads, &keys::upload(known.name.upload));
+            known.open &= row.unwrap().is_some();
         }
     }
 

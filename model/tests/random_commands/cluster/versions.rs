@@ -2,7 +2,6 @@
 
 use super::{Cluster, KEYS, ROOT};
 use std::ops::ControlFlow;
-use ullage_model::cluster_time::WallTime;
 use ullage_model::command::{Conditions, DeleteObject, Reply, SessionCommand};
 use ullage_model::ids::{SessionId, VersionName};
 use ullage_model::namespace::rows::{VersionEntry, Versioning};
@@ -33,7 +32,7 @@ impl Cluster {
             version,
             conditions: Conditions::default(),
             random: 1,
-            now: WallTime(self.world.index),
+            now: self.now(),
         })
     }
 

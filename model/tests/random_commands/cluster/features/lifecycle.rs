@@ -1,0 +1,118 @@
+//! Lifecycle rules at work between all other commands. That they do just what is due is `fat/lifecycle/random.rs`'s to show.
+
+use super::key_name;
+use crate::cluster::{Cluster, ROOT};
+use crate::support::class;
+use proptest::prelude::{Strategy, any, prop, prop_oneof};
+use ullage_model::command::{Command, Reply, SessionCommand};
+use ullage_model::fat::rows::ClassRow;
+use ullage_model::namespace::lifecycle::{
+    BucketLifecycle, Day, Expiration, Filter, LifecycleCommand, Noncurrent, Rule, SmallObjects, When,
+};
+use ullage_model::namespace::outbox::is_pending;
+use ullage_model::namespace::rows::VersionEntry;
+
+/// The class that transitions lead to.
+const COLD: &str = "COLD";
+/// About as long as a tick.
+const DAY: Day = Day(2000);
+
+#[derive(Clone, Debug)]
+pub enum Action {
+    /// Sets the rules; none deletes them.
+    Configure(Vec<Rule>),
+    /// So many ms later the leader takes up to three steps.
+    Work(u64),
+}
+
+pub fn action() -> impl Strategy<Value = Action> {
+    prop_oneof![
+        1 => rules(),
+        5 => (1..2 * DAY.0).prop_map(Action::Work),
+    ]
+}
+
+pub fn rules() -> impl Strategy<Value = Action> {
+    prop::collection::vec(rule(), 0..4).prop_map(Action::Configure)
+}
+
+fn rule() -> impl Strategy<Value = Rule> {
+    let days = || prop::option::of(1..4_u32);
+    let key = prop::option::weighted(0.3, any::<u8>());
+    (key, [days(), days(), days(), days(), days()]).prop_map(
+        |(key, [expire, cool, noncurrent, newer, abort_days])| Rule {
+            enabled: true,
+            filter: Filter {
+                prefix: key.map(key_name),
+                ..Filter::default()
+            },
+            expiration: expire.map(|days| Expiration::At(When::Days(2 * days))),
+            transitions: Vec::from_iter(cool.map(|days| (When::Days(days), COLD.to_owned()))),
+            noncurrent_expiration: noncurrent.map(|days| Noncurrent {
+                days: Some(days),
+                newer,
+            }),
+            abort_days,
+            ..Rule::default()
+        },
+    )
+}
+
+impl Cluster {
+    pub(super) fn add_cold_class(&mut self) {
+        let row = ClassRow {
+            name: COLD.to_owned(),
+            ..class(2, 0)
+        };
+        assert_eq!(self.world.decide(&Command::SetClassBounds(row)), Reply::Done);
+    }
+
+    pub(super) fn act_on_lifecycle(&mut self, at: usize, action: &Action) {
+        match action {
+            Action::Configure(rules) => {
+                let rules = (!rules.is_empty()).then(|| BucketLifecycle {
+                    rules: rules.clone(),
+                    small_objects: SmallObjects::ByClass,
+                });
+                let configure = LifecycleCommand::Configure {
+                    actor: ROOT,
+                    bucket: self.bucket,
+                    rules,
+                    now: self.now(),
+                };
+                self.is_taken(at, SessionCommand::Lifecycle(Box::new(configure)));
+            }
+            Action::Work(ms) => {
+                self.tick(*ms);
+                for _ in 0..3 {
+                    self.take_lifecycle_step();
+                }
+            }
+        }
+    }
+
+    /// The leader does all that is due.
+    pub(in crate::cluster) fn finish_lifecycle(&mut self) {
+        assert!(
+            (0..1000).any(|_| !self.take_lifecycle_step()),
+            "the work does not end"
+        );
+    }
+
+    /// Whether one was due. It leaves alone what waits to be replicated.
+    fn take_lifecycle_step(&mut self) -> bool {
+        let Some(step) = self.features.agenda.next(&self.world.rows, DAY).unwrap() else {
+            return false;
+        };
+        let before = self.all_versions();
+        assert_eq!(self.world.decide(&Command::Lifecycle(step)), Reply::Done);
+        let after = self.all_versions();
+        for (place, entry) in &before {
+            if matches!(entry, VersionEntry::Object(row) if is_pending(&row.metadata)) {
+                assert_eq!(after.get(place), Some(entry));
+            }
+        }
+        self.note_aborted_uploads();
+        true
+    }
+}

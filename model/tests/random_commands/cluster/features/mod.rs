@@ -1,0 +1,143 @@
+//! The commands of format level 6 among all others. Each file here has a family's actions, how they are drawn, and what must hold.
+
+mod edits;
+mod keks;
+mod lifecycle;
+mod locks;
+mod outbox;
+
+use super::{Cluster, KEYS, pick};
+use proptest::prelude::{Strategy, prop_oneof};
+use std::collections::BTreeMap;
+use ullage_model::command::{Reply, SessionCommand};
+use ullage_model::fat::account::DAY_MS;
+use ullage_model::ids::VersionId;
+use ullage_model::namespace::lifecycle::Agenda;
+use ullage_model::namespace::query;
+use ullage_model::namespace::rows::{VersionEntry, VersionRow};
+use ullage_model::wire::metad::{Answer, Query};
+
+/// An action of one family.
+#[derive(Clone, Debug)]
+pub enum Feature {
+    Edit(edits::Action),
+    Kek(keks::Action),
+    Lifecycle(lifecycle::Action),
+    Lock(locks::Action),
+    Outbox(outbox::Action),
+}
+
+pub fn feature() -> impl Strategy<Value = Feature> {
+    prop_oneof![
+        edits::action().prop_map(Feature::Edit),
+        keks::action().prop_map(Feature::Kek),
+        lifecycle::action().prop_map(Feature::Lifecycle),
+        locks::action().prop_map(Feature::Lock),
+        outbox::action().prop_map(Feature::Outbox),
+    ]
+}
+
+/// The action that sets lifecycle rules.
+pub fn lifecycle_rules() -> impl Strategy<Value = Feature> {
+    lifecycle::rules().prop_map(Feature::Lifecycle)
+}
+
+/// What the test remembers of the families.
+#[derive(Debug, Default)]
+pub(super) struct Features {
+    rotations: u64,
+    agenda: Agenda,
+    locks: locks::Locks,
+    outbox: outbox::Outbox,
+    /// As of the last check.
+    versions: Versions,
+}
+
+/// The bucket's versions and delete markers, by the number of their key and their id.
+type Versions = BTreeMap<(u8, VersionId), VersionEntry>;
+
+fn key_name(key: u8) -> String {
+    format!("key-{}", key % KEYS)
+}
+
+impl Cluster {
+    /// Goes to the newest format level, and makes what operators provide. A bucket with object lock cannot rename or append.
+    pub fn offer_features(&mut self, with_lock: bool) {
+        self.raise();
+        self.settle_accounts(0);
+        self.add_first_kek();
+        self.add_cold_class();
+        self.add_targets();
+        if with_lock {
+            self.set_versioning(0, true);
+            self.act_on_locks(0, &locks::Action::Configure(None));
+        }
+    }
+
+    pub(super) fn use_feature(&mut self, at: usize, feature: &Feature) {
+        match feature {
+            Feature::Edit(action) => self.edit(at, action),
+            Feature::Kek(action) => self.act_on_keks(at, action),
+            Feature::Lifecycle(action) => self.act_on_lifecycle(at, action),
+            Feature::Lock(action) => self.act_on_locks(at, action),
+            Feature::Outbox(action) => self.act_on_outbox(at, action),
+        }
+    }
+
+    /// What must hold after any action, of whichever level.
+    pub fn check_features(&mut self) {
+        let now = self.all_versions();
+        let before = std::mem::take(&mut self.features.versions);
+        self.check_locks(&now);
+        self.check_outbox(&before, &now);
+        self.check_keks();
+        self.features.versions = now;
+    }
+
+    /// Waits for all retentions to end and takes rules and holds away, so that everything can be deleted.
+    pub fn end_features(&mut self) {
+        self.world.pass(DAY_MS);
+        let session = self.world.session();
+        self.add_gateway(session);
+        let at = self.gateways.len() - 1;
+        self.finish_rotation(at);
+        self.finish_lifecycle();
+        self.check_features();
+        self.end_outbox(at);
+        self.lift_holds(at);
+        self.act_on_lifecycle(at, &lifecycle::Action::Configure(Vec::new()));
+    }
+
+    fn all_versions(&self) -> Versions {
+        let of = |key| {
+            self.versions(key)
+                .into_iter()
+                .map(move |entry| ((key, entry.version()), entry))
+        };
+        (0..KEYS).flat_map(of).collect()
+    }
+
+    /// One of the versions that are no delete markers, with the number of its key.
+    fn some_object(&self, number: u8) -> Option<(u8, VersionRow)> {
+        let objects = self
+            .all_versions()
+            .into_iter()
+            .filter_map(|((key, _), entry)| match entry {
+                VersionEntry::Object(row) => Some((key, *row)),
+                VersionEntry::DeleteMarker(_) => None,
+            });
+        let mut objects: Vec<_> = objects.collect();
+        pick(&objects, number).map(|at| objects.swap_remove(at))
+    }
+
+    /// Submits a command, and takes over the bucket's settings as they are then. Whether it was not refused.
+    fn is_taken(&mut self, at: usize, command: SessionCommand) -> bool {
+        let reply = self.submit(at, command);
+        self.bucket = self.bucket_ref(self.bucket.bucket);
+        !matches!(reply, Reply::Refused(_))
+    }
+
+    fn ask(&self, question: &Query) -> Answer {
+        query::answer(&self.world.rows, question).unwrap()
+    }
+}
