@@ -181,7 +181,8 @@ pub(super) fn table(command: &Command, answer: &Value) -> Table {
                 ("QUOTA OBJECTS", "/quota_objects"),
             ],
         )
-        .with_exact("BYTES"),
+        .with_exact("BYTES")
+        .with_exact("QUOTA BYTES"),
         Command::Account(command) => accounts::table(command, answer),
         Command::User(UserCommand::List) => Table::rows(
             answer,
