@@ -269,6 +269,11 @@ async fn edits_that_cannot_be_change_nothing() {
             .await
             .expect_error(400, "InvalidWriteOffset");
     }
+    for offset in ["", "-1", "end"] {
+        put(&gateway, "log", &[("x-amz-write-offset-bytes", offset)], "x")
+            .await
+            .expect_error(400, "InvalidArgument");
+    }
     append(&gateway, "absent", 3, "x")
         .await
         .expect_error(404, "NoSuchKey");

@@ -31,9 +31,10 @@ use ullage_model::namespace::rows::{Etag, Metadata, VersionRow};
 pub(super) const OFFSET: &str = "x-amz-write-offset-bytes";
 const SIZE: &str = "x-amz-object-size";
 
-/// The byte of the object at which the body is to begin, if the request appends.
+/// The byte of the object at which the body is to begin, if the request appends. An empty header is refused: taken for
+/// none, it would have the body replace the object.
 pub(super) fn offset(head: &Head<'_>) -> Result<Option<u64>> {
-    let text = head.amz(OFFSET)?.filter(|text| !text.is_empty());
+    let text = head.amz(OFFSET)?;
     text.map(|text| {
         text.parse()
             .map_err(|_| S3Error::argument(OFFSET, text, "The offset must be the object's size in bytes"))
