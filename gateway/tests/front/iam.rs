@@ -326,9 +326,11 @@ async fn what_cannot_be_done_is_refused_with_amazons_codes() {
         ("ListUsers Marker=x", "ValidationError"),
         ("ListUsers MaxItems=0", "ValidationError"),
         ("CreateTopic", "InvalidAction"),
+        ("AssumeRoleWithSAML", "NotImplemented"),
     ] {
         root.fails(request, code).await;
     }
+    root.ask("GetAccessKeyLastUsed").await.expect(501);
     Keys::new(&gateway, "nobody", SECRET)
         .fails("ListUsers", "InvalidClientTokenId")
         .await;

@@ -2,9 +2,11 @@
 
 use self::Work::{Change, Create, List, Read, Session};
 use super::changes::Edit;
+use super::error::IamError;
 use super::listings::Listed;
 use super::reads::Aspect;
 use super::sts::Grant;
+use http::StatusCode;
 use ullage_model::namespace::identity::Kind::{self, Group, Policy, Provider, Role, User};
 
 /// What an action does.
@@ -29,6 +31,18 @@ pub(super) enum Work {
 /// The action of this name.
 pub(super) fn named(name: &str) -> Option<(&'static str, Work)> {
     ACTIONS.iter().copied().find(|(known, _)| *known == name)
+}
+
+/// The answer to a name that [`named`] does not know.
+pub(super) fn refusal(name: &str) -> IamError {
+    if NOT_OFFERED.split(' ').any(|known| known == name) {
+        let message = format!("The action {name} is not offered by this store.");
+        return IamError::new(StatusCode::NOT_IMPLEMENTED, "NotImplemented", message);
+    }
+    IamError::bad(
+        "InvalidAction",
+        format!("The action {name:.64} is not known to this store's IAM and STS."),
+    )
 }
 
 #[rustfmt::skip]
@@ -133,3 +147,36 @@ const ACTIONS: &[(&str, Work)] = &[
     ("ListVirtualMFADevices", List(Listed::NoneOf("VirtualMFADevices"))),
     ("ListAccountAliases", List(Listed::NoneOf("AccountAliases"))),
 ];
+
+/// The other actions of IAM and STS, from the API models of botocore 1.45.
+const NOT_OFFERED: &str = "\
+    AcceptDelegationRequest AcquireRole AddRoleToInstanceProfile AssociateDelegationRequest AssumeRoleWithSAML AssumeRoot ChangePassword \
+    CreateAccountAlias CreateDelegationRequest CreateInstanceProfile CreateLoginProfile CreateSAMLProvider CreateServiceLinkedRole \
+    CreateServiceSpecificCredential CreateVirtualMFADevice CreateWorkloadIdentityProvider CreateWorkloadIdentityProviderOutboundSigner \
+    CreateWorkloadIdentityTemplate DeactivateMFADevice DecodeAuthorizationMessage DeleteAccountAlias DeleteAccountPasswordPolicy \
+    DeleteInstanceProfile DeleteSAMLProvider DeleteSSHPublicKey DeleteServerCertificate DeleteServiceLinkedRole \
+    DeleteServiceSpecificCredential DeleteSigningCertificate DeleteVirtualMFADevice DeleteWorkloadIdentityProvider \
+    DeleteWorkloadIdentityProviderOutboundSigner DeleteWorkloadIdentityProviderResourcePolicy DeleteWorkloadIdentityTemplate \
+    DeleteWorkloadIdentityTemplateAttestationPolicy DisableOrganizationLevelResources DisableOrganizationsRootCredentialsManagement \
+    DisableOrganizationsRootSessions DisableOutboundWebIdentityFederation DisableWorkloadIdentityProviderOutboundSigner EnableMFADevice \
+    EnableOrganizationLevelResources EnableOrganizationsRootCredentialsManagement EnableOrganizationsRootSessions \
+    EnableOutboundWebIdentityFederation EnableWorkloadIdentityProviderOutboundSigner GenerateCredentialReport \
+    GenerateOrganizationsAccessReport GenerateServiceLastAccessedDetails GetAccessKeyInfo GetAccessKeyLastUsed \
+    GetAccountAuthorizationDetails GetAccountPasswordPolicy GetAccountProperties GetAccountSummary GetCertificate \
+    GetContextKeysForCustomPolicy GetContextKeysForPrincipalPolicy GetCredentialReport GetDelegatedAccessToken GetDelegationRequest \
+    GetHumanReadableSummary GetInstanceProfile GetMFADevice GetOrganizationsAccessReport GetOutboundWebIdentityFederationInfo \
+    GetRoleTemplateVersion GetSAMLProvider GetSSHPublicKey GetScopedCredentials GetServerCertificate GetServiceLastAccessedDetails \
+    GetServiceLastAccessedDetailsWithEntities GetServiceLinkedRoleDeletionStatus GetTrustBundles GetWebIdentityToken \
+    GetWorkloadIdentityProvider GetWorkloadIdentityProviderDeletionStatus GetWorkloadIdentityProviderResourcePolicy \
+    GetWorkloadIdentityTemplate GetWorkloadIdentityTemplateAttestationPolicy IssueWorkloadIdentityContext ListDelegationRequests \
+    ListInstanceProfileTags ListInstanceProfiles ListMFADeviceTags ListOrganizationsFeatures ListPoliciesGrantingServiceAccess \
+    ListSAMLProviderTags ListSAMLProviders ListServerCertificateTags ListServerCertificates ListWorkloadIdentityProviderOutboundSigners \
+    ListWorkloadIdentityProviderTags ListWorkloadIdentityProviders ListWorkloadIdentityTemplateTags ListWorkloadIdentityTemplates \
+    PutAccountProperties PutWorkloadIdentityProviderResourcePolicy PutWorkloadIdentityTemplateAttestationPolicy RejectDelegationRequest \
+    RemoveRoleFromInstanceProfile ResetServiceSpecificCredential ResyncMFADevice SendDelegationToken SetSecurityTokenServicePreferences \
+    SimulateCustomPolicy SimulatePrincipalPolicy TagInstanceProfile TagMFADevice TagSAMLProvider TagServerCertificate \
+    TagWorkloadIdentityProvider TagWorkloadIdentityTemplate UntagInstanceProfile UntagMFADevice UntagSAMLProvider UntagServerCertificate \
+    UntagWorkloadIdentityProvider UntagWorkloadIdentityTemplate UpdateAccountPasswordPolicy UpdateDelegationRequest UpdateLoginProfile \
+    UpdateOpenIDConnectProvider UpdateSAMLProvider UpdateSSHPublicKey UpdateServerCertificate UpdateServiceSpecificCredential \
+    UpdateSigningCertificate UpdateWorkloadIdentityProviderOutboundSigner UploadSSHPublicKey UploadServerCertificate \
+    UploadSigningCertificate";

@@ -187,12 +187,7 @@ impl<'a> Asked<'a> {
         let name = parameters
             .get("Action")
             .ok_or_else(|| IamError::bad("MissingAction", "The request names no Action."))?;
-        let (action, work) = actions::named(name).ok_or_else(|| {
-            IamError::bad(
-                "InvalidAction",
-                format!("The action {name:.64} is not offered by this store."),
-            )
-        })?;
+        let (action, work) = actions::named(name).ok_or_else(|| actions::refusal(name))?;
         Ok(Request {
             shared: self.shared,
             store: self.store,
