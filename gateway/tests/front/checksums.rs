@@ -1,5 +1,7 @@
 //! Checksums of every kind: sent, made, kept, shown.
 
+mod framing;
+
 use super::Gateway;
 use super::client::{Answer, Client};
 use base64::Engine as _;

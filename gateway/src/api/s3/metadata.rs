@@ -11,6 +11,7 @@ use http::header::{HeaderMap, HeaderName, HeaderValue};
 use super::error::{ErrorCode, Result, S3Error};
 use super::head::Head;
 use super::limits;
+use super::sigv4::Payload;
 
 const META: &str = "x-amz-meta-";
 /// What S3 says of an object whose writer said nothing.
@@ -26,7 +27,7 @@ pub struct ObjectHeaders {
     pub cache_control: Option<String>,
     /// Content-Disposition.
     pub content_disposition: Option<String>,
-    /// Content-Encoding without `aws-chunked`, which was of the transfer.
+    /// Content-Encoding without `aws-chunked`, where that was of the transfer.
     pub content_encoding: Option<String>,
     /// Content-Language.
     pub content_language: Option<String>,
@@ -59,9 +60,7 @@ impl ObjectHeaders {
             content_disposition: system("content-disposition")?,
             content_language: system("content-language")?,
             expires: system("expires")?,
-            content_encoding: head
-                .list_header("content-encoding")?
-                .and_then(|list| without_chunked(&list)),
+            content_encoding: content_encoding(head)?,
             metadata: user_metadata(head)?,
         };
         system_bytes += headers.content_encoding.as_ref().map_or(0, String::len);
@@ -189,6 +188,20 @@ fn check_value(name: &str, text: &str) -> Result<()> {
             "Header value cannot be represented using ISO-8859-1.",
         )),
     }
+}
+
+/// A body that was not decoded keeps all its encodings, as in S3.
+fn content_encoding(head: &Head<'_>) -> Result<Option<String>> {
+    let Some(list) = head.list_header("content-encoding")? else {
+        return Ok(None);
+    };
+    let payload = head.header("x-amz-content-sha256")?.map(Payload::parse);
+    Ok(match payload {
+        Some(Ok(Payload::Sha256(_))) if head.has_body() && !list.trim().is_empty() => {
+            Some(list.trim().to_owned())
+        }
+        _ => without_chunked(&list),
+    })
 }
 
 /// The list without `aws-chunked`, and else as it was sent; `None` if nothing is left.

@@ -14,6 +14,7 @@ use super::super::error::{ErrorCode, Result, S3Error};
 use super::super::limits;
 use super::super::sha256::Sha256Hasher;
 use super::super::sigv4::ChunkSigner;
+use super::wrong_length;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
@@ -28,10 +29,10 @@ enum State {
 pub(super) struct ChunkedDecoder {
     state: State,
     line: Vec<u8>,
-    /// Bytes of data that are still to come, if that was said beforehand.
-    decoded_left: Option<u64>,
-    /// A chunk below the least size has come: only the last may be one.
-    had_small_chunk: bool,
+    /// Bytes of data in all, if that was said beforehand.
+    decoded_length: Option<u64>,
+    /// Bytes of data in the chunks that have begun.
+    announced_bytes: u64,
     signing: Option<Signing>,
     has_trailer: bool,
     trailer_algorithm: Option<ChecksumAlgorithm>,
@@ -47,10 +48,33 @@ struct Signing {
     signer: ChunkSigner,
     sha256: Sha256Hasher,
     signature: Vec<u8>,
+    chunks: u64,
+    /// Size of a chunk below the least size: only the last may be one.
+    small_chunk_bytes: Option<u64>,
 }
 
-fn malformed(message: &'static str) -> S3Error {
-    S3Error::new(ErrorCode::InvalidRequest, message)
+impl Signing {
+    fn start_chunk(&mut self, size: u64, signature: &[u8]) -> Result<()> {
+        self.signature.clear();
+        self.signature.extend_from_slice(signature);
+        self.chunks += 1;
+        if let Some(small) = self.small_chunk_bytes.filter(|_| size > 0) {
+            return Err(S3Error::from(ErrorCode::InvalidChunkSizeError)
+                .with("Chunk", self.chunks.to_string())
+                .with("BadChunkSize", small.to_string()));
+        }
+        self.small_chunk_bytes = (size < limits::SIGNED_CHUNK_BYTES_MIN).then_some(size);
+        Ok(())
+    }
+}
+
+/// Amazon has one answer for all broken framing.
+fn malformed(reason: &'static str) -> S3Error {
+    S3Error::new(
+        ErrorCode::IncompleteBody,
+        "The request body terminated unexpectedly",
+    )
+    .with("Reason", reason)
 }
 
 fn bad_trailer() -> S3Error {
@@ -67,12 +91,14 @@ impl ChunkedDecoder {
         Self {
             state: State::Size,
             line: Vec::new(),
-            decoded_left: decoded_length,
-            had_small_chunk: false,
+            decoded_length,
+            announced_bytes: 0,
             signing: signer.map(|signer| Signing {
                 signer,
                 sha256: Sha256Hasher::new(),
                 signature: Vec::with_capacity(64),
+                chunks: 0,
+                small_chunk_bytes: None,
             }),
             has_trailer,
             trailer_algorithm,
@@ -104,26 +130,42 @@ impl ChunkedDecoder {
                         self.trailer_line()?;
                     }
                 }
-                State::Done => return Err(malformed("Bytes follow the end of the aws-chunked body")),
+                State::Done => return self.skip(data.len()),
             }
         }
         Ok(())
     }
 
-    /// The checksum of the trailer, once all has come. The last empty line
-    /// may be missing, as some clients leave it out.
+    /// Whether the framing is whole. The last empty line may be missing, as some clients leave it out.
+    pub(super) fn check_end(&self) -> Result<()> {
+        match self.state {
+            State::Done => Ok(()),
+            State::Trailer if self.awaits_signature() => Err(malformed("The trailer's signature is missing")),
+            State::Trailer if self.line.is_empty() => Ok(()),
+            _ => Err(malformed("The aws-chunked body lacks its end")),
+        }
+    }
+
+    /// The checksum of the trailer, once all has come.
     pub(super) fn finish(self) -> Result<Option<Checksum>> {
-        let at_end = self.state == State::Done || (self.state == State::Trailer && self.line.is_empty());
-        if !at_end || self.decoded_left.is_some_and(|left| left != 0) {
-            return Err(ErrorCode::IncompleteBody.into());
-        }
-        if self.signing.is_some() && self.has_trailer && !self.trailer_verified {
-            return Err(bad_trailer());
-        }
+        self.check_end()?;
         if self.trailer_algorithm.is_some() && self.trailer.is_none() {
             return Err(bad_trailer());
         }
         Ok(self.trailer)
+    }
+
+    fn awaits_signature(&self) -> bool {
+        self.signing.is_some() && self.has_trailer && !self.trailer_verified
+    }
+
+    /// As in S3, a little may follow the end. But only a length that was said shows that this is no data.
+    fn skip(&mut self, bytes: usize) -> Result<()> {
+        self.trailer_bytes = self.trailer_bytes.saturating_add(bytes);
+        if self.decoded_length.is_none() || self.trailer_bytes > limits::TRAILER_BYTES_MAX {
+            return Err(malformed("Bytes follow the end of the aws-chunked body"));
+        }
+        Ok(())
     }
 
     fn take_data(&mut self, data: &mut Bytes, left: u64, out: &mut Vec<Bytes>) -> Result<()> {
@@ -173,32 +215,25 @@ impl ChunkedDecoder {
         let bad = || malformed("A chunk header of the aws-chunked body is malformed");
         let line = std::mem::take(&mut self.line);
         let (size, extension) = match line.iter().position(|byte| *byte == b';') {
-            Some(at) => (&line[..at], Some(&line[at + 1..])),
+            Some(at) => (line[..at].trim_ascii_end(), Some(&line[at + 1..])),
             None => (&line[..], None),
         };
         let size = parse_hex(size).ok_or_else(bad)?;
         match (&mut self.signing, extension) {
             (None, None) => {}
             (Some(signing), Some(extension)) => {
-                let signature = extension.strip_prefix(b"chunk-signature=").ok_or_else(bad)?;
-                if signature.len() != 64 {
-                    return Err(bad());
-                }
-                signing.signature.clear();
-                signing.signature.extend_from_slice(signature);
-                if size > 0 && self.had_small_chunk {
-                    return Err(ErrorCode::InvalidChunkSizeError.into());
-                }
-                self.had_small_chunk |= size < limits::SIGNED_CHUNK_BYTES_MIN;
+                signing.start_chunk(size, parse_signature(extension).ok_or_else(bad)?)?
             }
             _ => return Err(bad()),
         }
         self.line = line;
         self.line.clear();
-        if let Some(left) = &mut self.decoded_left {
-            *left = left
-                .checked_sub(size)
-                .ok_or_else(|| S3Error::from(ErrorCode::IncompleteBody))?;
+        self.announced_bytes = self.announced_bytes.saturating_add(size);
+        if let Some(length) = self
+            .decoded_length
+            .filter(|length| self.announced_bytes > *length)
+        {
+            return Err(wrong_length(length, self.announced_bytes));
         }
         if size > 0 {
             self.state = State::Data { left: size };
@@ -226,8 +261,7 @@ impl ChunkedDecoder {
         }
         if line.is_empty() {
             // Before the signature an empty line is known from S3's example.
-            let awaits_signature = self.signing.is_some() && self.has_trailer && !self.trailer_verified;
-            if !awaits_signature {
+            if !self.awaits_signature() {
                 self.state = State::Done;
             }
             return Ok(());
@@ -261,7 +295,13 @@ impl ChunkedDecoder {
         for part in [name, ":", value, "\n"] {
             self.canonical_trailer.extend_from_slice(part.as_bytes());
         }
-        self.trailer = Some(Checksum::from_base64(algorithm, value)?);
+        let invalid = |_| {
+            S3Error::new(
+                ErrorCode::InvalidRequest,
+                format!("Value for {name} trailing header is invalid."),
+            )
+        };
+        self.trailer = Some(Checksum::from_base64(algorithm, value).map_err(invalid)?);
         Ok(())
     }
 }
@@ -275,4 +315,11 @@ fn parse_hex(digits: &[u8]) -> Option<u64> {
         let digit = char::from(*byte).to_digit(16)?;
         Some(value << 4 | u64::from(digit))
     })
+}
+
+/// The value of `chunk-signature=…`, which may have blanks around its words.
+fn parse_signature(extension: &[u8]) -> Option<&[u8]> {
+    let rest = extension.trim_ascii().strip_prefix(b"chunk-signature")?;
+    let signature = rest.trim_ascii_start().strip_prefix(b"=")?.trim_ascii_start();
+    (!signature.is_empty() && !signature.contains(&b';')).then_some(signature)
 }

@@ -7,15 +7,19 @@
 //! takes them must not act on them (commit, parse, answer) until
 //! [`BodyDecoder::finish`] has agreed.
 
+mod announced;
 mod chunked;
 mod digests;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
+use http::Method;
+use std::sync::Arc;
 
 pub use digests::BodyDigests;
 
+use self::announced::{check_length, content_md5, decoded_length, promised_checksum, refuse_raw_chunks};
 use self::chunked::ChunkedDecoder;
 use self::digests::Digests;
 use super::checksum::{Checksum, ChecksumAlgorithm, ChecksumType};
@@ -106,12 +110,25 @@ impl BodyPlan {
     ///
     /// # Errors
     /// MissingContentLength, EntityTooLarge, MaxMessageLengthExceeded,
-    /// InvalidDigest, InvalidRequest, UnexpectedContent.
+    /// InvalidDigest, InvalidRequest, UnexpectedContent, IncompleteBody, MalformedTrailerError.
     pub fn new(head: &Head<'_>, authenticated: &Authenticated, body_use: BodyUse) -> Result<Self> {
+        // As in S3, a read is not held to digests of a body that it does not have.
+        if body_use == BodyUse::None
+            && !head.has_body()
+            && matches!(*head.method(), Method::GET | Method::HEAD)
+        {
+            return Ok(Self {
+                body_use,
+                payload: Payload::Unsigned,
+                signer: None,
+                decoded_length: head.content_length(),
+                content_md5: None,
+                promised: PromisedChecksum::None,
+            });
+        }
         let payload = authenticated.payload().clone();
         let decoded_length = decoded_length(head, &payload)?;
         check_length(head, body_use, decoded_length)?;
-        refuse_raw_chunks(head, &payload)?;
         let checksummed = !matches!(
             body_use,
             BodyUse::Document {
@@ -124,6 +141,7 @@ impl BodyPlan {
         } else {
             PromisedChecksum::None
         };
+        refuse_raw_chunks(head, &payload)?;
         Ok(Self {
             body_use,
             signer: authenticated.chunk_signer(),
@@ -207,7 +225,7 @@ pub struct BodyDecoder {
     decoded_length: Option<u64>,
     decoded: u64,
     chunked: Option<ChunkedDecoder>,
-    content_sha256: Option<[u8; 32]>,
+    content_sha256: Option<Arc<str>>,
     content_md5: Option<Md5Digest>,
     promised: PromisedChecksum,
     digests: Digests,
@@ -217,8 +235,8 @@ pub struct BodyDecoder {
 impl BodyDecoder {
     /// Starts on a body.
     pub fn new(plan: BodyPlan, wanted: WantedDigests) -> Self {
-        let content_sha256 = match plan.payload {
-            Payload::Sha256(digest) => Some(digest),
+        let content_sha256 = match &plan.payload {
+            Payload::Sha256(digest) => Some(Arc::clone(digest)),
             _ => None,
         };
         let chunked = plan.payload.is_chunked().then(|| {
@@ -237,13 +255,13 @@ impl BodyDecoder {
             decoded_length: plan.decoded_length,
             decoded: 0,
             chunked,
-            content_sha256,
             content_md5: plan.content_md5,
             digests: Digests::new(
                 wanted.md5 || plan.content_md5.is_some(),
                 content_sha256.is_some(),
                 plan.promised.algorithm().or(wanted.checksum),
             ),
+            content_sha256,
             promised: plan.promised,
             failed: false,
         }
@@ -254,8 +272,8 @@ impl BodyDecoder {
     /// further call fails.
     ///
     /// # Errors
-    /// IncompleteBody for bytes beyond the length said, SignatureDoesNotMatch
-    /// for a chunk, InvalidRequest or MalformedTrailerError for broken framing.
+    /// IncompleteBody for broken framing and bytes beyond the length said, SignatureDoesNotMatch
+    /// for a chunk, InvalidRequest or MalformedTrailerError for the trailer.
     pub fn push(&mut self, data: Bytes, out: &mut Vec<Bytes>) -> Result<()> {
         if self.failed {
             return Err(incomplete());
@@ -293,10 +311,16 @@ impl BodyDecoder {
     /// # Errors
     /// IncompleteBody.
     pub fn check_length(&self) -> Result<()> {
-        if self.failed || self.decoded_length.is_some_and(|length| length != self.decoded) {
+        if self.failed {
             return Err(incomplete());
         }
-        Ok(())
+        if let Some(chunked) = &self.chunked {
+            chunked.check_end()?;
+        }
+        match self.decoded_length {
+            Some(length) if length != self.decoded => Err(wrong_length(length, self.decoded)),
+            _ => Ok(()),
+        }
     }
 
     /// Checks the body as a whole, now that all of it has come.
@@ -318,21 +342,26 @@ impl BodyDecoder {
             None => None,
         };
         let (digests, sha256) = self.digests.finish(self.decoded);
-        if let (Some(expected), Some(sha256)) = (self.content_sha256, sha256)
-            && expected != sha256
+        if let (Some(expected), Some(sha256)) = (self.content_sha256, sha256.map(hex::encode))
+            && !expected.eq_ignore_ascii_case(&sha256)
         {
             return Err(S3Error::from(ErrorCode::XAmzContentSHA256Mismatch)
-                .with("ClientComputedContentSHA256", hex::encode(expected))
-                .with("S3ComputedContentSHA256", hex::encode(sha256)));
+                .with("ClientComputedContentSHA256", &*expected)
+                .with("S3ComputedContentSHA256", sha256));
         }
         if let (Some(expected), Some(md5)) = (self.content_md5, digests.md5)
             && expected != md5
         {
+            // As Amazon shows it.
+            let expected = match self.body_use {
+                BodyUse::Document { .. } => BASE64.encode(expected),
+                _ => hex::encode(expected),
+            };
             return Err(S3Error::new(
                 ErrorCode::BadDigest,
                 "The Content-MD5 you specified did not match what we received.",
             )
-            .with("ExpectedDigest", hex::encode(expected))
+            .with("ExpectedDigest", expected)
             .with("CalculatedDigest", BASE64.encode(md5)));
         }
         let expected = match self.promised {
@@ -358,6 +387,12 @@ fn incomplete() -> S3Error {
     ErrorCode::IncompleteBody.into()
 }
 
+fn wrong_length(expected_bytes: u64, provided_bytes: u64) -> S3Error {
+    incomplete()
+        .with("NumberBytesExpected", expected_bytes.to_string())
+        .with("NumberBytesProvided", provided_bytes.to_string())
+}
+
 fn too_large(body_use: BodyUse, bytes: u64) -> S3Error {
     match body_use {
         BodyUse::None => ErrorCode::UnexpectedContent.into(),
@@ -366,131 +401,6 @@ fn too_large(body_use: BodyUse, bytes: u64) -> S3Error {
         BodyUse::Object => S3Error::too_large(bytes, limits::PUT_BYTES_MAX),
         BodyUse::Form { bytes_max, .. } => S3Error::too_large(bytes, bytes_max),
     }
-}
-
-/// The length after decoding: `x-amz-decoded-content-length` for aws-chunked
-/// bodies, else Content-Length.
-fn decoded_length(head: &Head<'_>, payload: &Payload) -> Result<Option<u64>> {
-    let decoded = match head.amz("x-amz-decoded-content-length")? {
-        None => None,
-        Some(text) => {
-            let digits = !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
-            let length = text.parse::<u64>().ok().filter(|_| digits).ok_or_else(|| {
-                S3Error::argument("x-amz-decoded-content-length", text, "The length is not valid")
-            })?;
-            Some(length)
-        }
-    };
-    match (payload.is_chunked(), decoded) {
-        (true, None) if head.content_length().is_some() => Err(ErrorCode::MissingContentLength.into()),
-        (true, length) => Ok(length),
-        (false, Some(length)) if head.content_length() != Some(length) => Err(S3Error::new(
-            ErrorCode::InvalidRequest,
-            "x-amz-decoded-content-length needs a streaming x-amz-content-sha256",
-        )),
-        (false, _) => Ok(head.content_length()),
-    }
-}
-
-fn check_length(head: &Head<'_>, body_use: BodyUse, decoded_length: Option<u64>) -> Result<()> {
-    match (body_use, decoded_length) {
-        (BodyUse::None, _) if head.has_body() => Err(ErrorCode::UnexpectedContent.into()),
-        // HTTP's own chunks say where such a body ends. Without them nobody would know whether all of it came.
-        (BodyUse::Object, None) if !head.has_body() => Err(ErrorCode::MissingContentLength.into()),
-        (_, Some(length)) if length > body_use.bytes_max() => Err(too_large(body_use, length)),
-        _ => Ok(()),
-    }
-}
-
-/// A body that calls itself aws-chunked, but not in the signed header, would
-/// be stored with its framing.
-fn refuse_raw_chunks(head: &Head<'_>, payload: &Payload) -> Result<()> {
-    if payload.is_chunked() {
-        return Ok(());
-    }
-    let encodings = head.list_header("content-encoding")?;
-    let raw = |list: &str| {
-        list.split(',')
-            .any(|e| e.trim().eq_ignore_ascii_case("aws-chunked"))
-    };
-    if encodings.as_deref().is_some_and(raw) {
-        return Err(S3Error::new(
-            ErrorCode::InvalidRequest,
-            "Content-Encoding aws-chunked needs a streaming x-amz-content-sha256",
-        ));
-    }
-    if head.amz("x-amz-trailer")?.is_some() {
-        return Err(S3Error::new(
-            ErrorCode::InvalidRequest,
-            "x-amz-trailer needs a streaming x-amz-content-sha256",
-        ));
-    }
-    Ok(())
-}
-
-fn content_md5(head: &Head<'_>) -> Result<Option<Md5Digest>> {
-    let Some(text) = head.header_or_parameter("content-md5")? else {
-        return Ok(None);
-    };
-    let mut digest = [0; 18];
-    match BASE64.decode_slice(text, &mut digest) {
-        Ok(16) => {
-            let mut md5 = [0; 16];
-            md5.copy_from_slice(&digest[..16]);
-            Ok(Some(md5))
-        }
-        _ => Err(S3Error::new(
-            ErrorCode::InvalidDigest,
-            "The Content-MD5 you specified was invalid.",
-        )
-        .with("Content-MD5", text)),
-    }
-}
-
-/// The checksum promised in `x-amz-checksum-…`, or by `x-amz-trailer`.
-fn promised_checksum(head: &Head<'_>, payload: &Payload) -> Result<PromisedChecksum> {
-    let invalid = |message: &'static str| S3Error::new(ErrorCode::InvalidRequest, message);
-    let mut promised = PromisedChecksum::None;
-    for algorithm in ChecksumAlgorithm::ALL {
-        if let Some(text) = head.amz(algorithm.header())?.filter(|text| !text.is_empty()) {
-            if promised != PromisedChecksum::None {
-                return Err(invalid(
-                    "Expecting a single x-amz-checksum- header. Multiple checksum Types are not allowed.",
-                ));
-            }
-            promised = PromisedChecksum::Value(Checksum::from_base64(algorithm, text)?);
-        }
-    }
-    if let Some(trailer) = head.amz("x-amz-trailer")? {
-        let algorithm = ChecksumAlgorithm::of_header(trailer)
-            .ok_or_else(|| invalid("The value specified in the x-amz-trailer header is not supported"))?;
-        if !payload.has_trailer() {
-            return Err(invalid("x-amz-trailer needs a payload type with a trailer"));
-        }
-        if promised != PromisedChecksum::None {
-            return Err(invalid(
-                "Expecting a single x-amz-checksum- header. Multiple checksum Types are not allowed.",
-            ));
-        }
-        promised = PromisedChecksum::Trailer(algorithm);
-    }
-    if let Some(text) = head.amz("x-amz-sdk-checksum-algorithm")? {
-        match promised.algorithm() {
-            None => {
-                return Err(invalid(
-                    "x-amz-sdk-checksum-algorithm specified, but no corresponding x-amz-checksum-* or \
-                     x-amz-trailer headers were found.",
-                ));
-            }
-            Some(algorithm) if algorithm != ChecksumAlgorithm::parse(text)? => {
-                return Err(invalid(
-                    "Value for x-amz-sdk-checksum-algorithm header is invalid.",
-                ));
-            }
-            Some(_) => {}
-        }
-    }
-    Ok(promised)
 }
 
 #[cfg(test)]

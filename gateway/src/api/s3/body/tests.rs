@@ -177,6 +177,9 @@ fn check_example(trailer: bool, body: &[u8], expected: std::result::Result<(), E
 fn streaming_example_of_the_reference() {
     check_example(false, &example_body(CHUNKS, "\r\n"), Ok(()));
     check_example(false, &example_body(CHUNKS, ""), Ok(()));
+    let spaced = String::from_utf8(example_body(CHUNKS, "\r\n")).unwrap();
+    let spaced = spaced.replace(";chunk-signature=", " ; chunk-signature = ");
+    check_example(false, spaced.as_bytes(), Ok(()));
     assert_eq!(example_body(CHUNKS, "\r\n").len(), 66_824);
 }
 
@@ -208,19 +211,14 @@ fn a_tampered_stream_is_refused() {
         &example_body(CHUNKS, "x-a:b\r\n\r\n"),
         Err(ErrorCode::MalformedTrailerError),
     );
-    check_example(
-        false,
-        &example_body(CHUNKS, "\r\nx"),
-        Err(ErrorCode::InvalidRequest),
-    );
 }
 
 #[test]
 fn a_tampered_trailer_is_refused() {
     let check =
         |end: &str, code: ErrorCode| check_example(true, &example_body(TRAILER_CHUNKS, end), Err(code));
-    check("\r\n", ErrorCode::MalformedTrailerError);
-    check("", ErrorCode::MalformedTrailerError);
+    check("\r\n", ErrorCode::IncompleteBody);
+    check("", ErrorCode::IncompleteBody);
     check(
         &TRAILER.replace("sOO8/Q==", "sOO8/A=="),
         ErrorCode::SignatureDoesNotMatch,
@@ -232,7 +230,7 @@ fn a_tampered_trailer_is_refused() {
     );
     check(
         TRAILER.split_inclusive("\r\n").next().unwrap(),
-        ErrorCode::MalformedTrailerError,
+        ErrorCode::IncompleteBody,
     );
     check(
         &format!("{}{TRAILER}", "x-amz-checksum-crc32c:sOO8/Q==\r\n"),
@@ -240,7 +238,7 @@ fn a_tampered_trailer_is_refused() {
     );
     check(
         &"x".repeat(limits::TRAILER_BYTES_MAX + 10),
-        ErrorCode::InvalidRequest,
+        ErrorCode::IncompleteBody,
     );
     check(
         &"\r\n".repeat(limits::TRAILER_LINES_MAX + 1),
@@ -338,11 +336,11 @@ fn broken_framing_is_refused() {
         "5\r\nhelloXY0\r\n",
         "5\r\nhello\n0\r\n",
     ] {
-        check(body, ErrorCode::InvalidRequest);
+        check(body, ErrorCode::IncompleteBody);
     }
     check(
         &"1".repeat(limits::CHUNK_LINE_BYTES_MAX + 1),
-        ErrorCode::InvalidRequest,
+        ErrorCode::IncompleteBody,
     );
 }
 
@@ -358,8 +356,8 @@ fn check_plan(headers: &[(&str, &str)], body_use: BodyUse, expected: std::result
 #[test]
 fn heads_that_cannot_be_met_are_refused_beforehand() {
     use ErrorCode::{
-        EntityTooLarge, InvalidArgument, InvalidDigest, InvalidRequest, MaxMessageLengthExceeded,
-        MissingContentLength, UnexpectedContent,
+        EntityTooLarge, IncompleteBody, InvalidDigest, InvalidRequest, MalformedTrailerError,
+        MaxMessageLengthExceeded, MissingContentLength, UnexpectedContent,
     };
     let object = BodyUse::Object;
     let document = BodyUse::Document {
@@ -414,7 +412,7 @@ fn heads_that_cannot_be_met_are_refused_beforehand() {
     check_plan(
         &[length, ("x-amz-trailer", "x-amz-checksum-crc32")],
         object,
-        Err(InvalidRequest),
+        Err(MalformedTrailerError),
     );
     check_plan(
         &[length, ("content-encoding", "gzip,aws-chunked")],
@@ -424,7 +422,7 @@ fn heads_that_cannot_be_met_are_refused_beforehand() {
     check_plan(
         &[length, ("x-amz-decoded-content-length", "2")],
         object,
-        Err(InvalidRequest),
+        Err(IncompleteBody),
     );
     let unsigned = ("x-amz-content-sha256", "STREAMING-UNSIGNED-PAYLOAD-TRAILER");
     check_plan(&[length, unsigned], object, Err(MissingContentLength));
@@ -432,7 +430,7 @@ fn heads_that_cannot_be_met_are_refused_beforehand() {
     check_plan(
         &[length, unsigned, ("x-amz-decoded-content-length", "-1")],
         object,
-        Err(InvalidArgument),
+        Err(MissingContentLength),
     );
     let decoded = ("x-amz-decoded-content-length", "1");
     check_plan(

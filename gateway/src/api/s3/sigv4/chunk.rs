@@ -3,10 +3,13 @@
 
 use subtle::ConstantTimeEq;
 
-use super::super::error::{ErrorCode, Result, S3Error};
+use super::super::error::Result;
 use super::super::sha256::sha256;
+use super::Credential;
 use super::canonical::push_hex;
 use super::keys::SigningKey;
+use super::mismatch::SignedRequest;
+use std::sync::Arc;
 
 /// Verifies the chain of chunk signatures of one body.
 #[derive(Clone)]
@@ -15,6 +18,7 @@ pub struct ChunkSigner {
     /// `timestamp \n scope \n`
     context: String,
     previous: String,
+    request: Arc<SignedRequest>,
 }
 
 impl std::fmt::Debug for ChunkSigner {
@@ -24,11 +28,13 @@ impl std::fmt::Debug for ChunkSigner {
 }
 
 impl ChunkSigner {
-    pub(super) fn new(key: SigningKey, timestamp: &str, scope: &str, seed: String) -> Self {
+    pub(super) fn new(key: SigningKey, credential: &Credential, seed: String) -> Self {
+        let scope = &credential.full_scope[credential.access_key_bytes + 1..];
         Self {
             key,
-            context: format!("{timestamp}\n{scope}\n"),
+            context: format!("{}\n{scope}\n", credential.timestamp),
             previous: seed,
+            request: Arc::new(SignedRequest::of(credential)),
         }
     }
 
@@ -67,9 +73,9 @@ impl ChunkSigner {
         let expected =
             aws_sigv4::sign::v4::calculate_signature(self.key.as_slice(), string_to_sign.as_bytes());
         if !bool::from(expected.as_bytes().ct_eq(signature)) {
-            return Err(S3Error::from(ErrorCode::SignatureDoesNotMatch)
-                .with("StringToSign", string_to_sign)
-                .with("SignatureProvided", String::from_utf8_lossy(signature)));
+            return Err(self
+                .request
+                .mismatch(string_to_sign, &String::from_utf8_lossy(signature)));
         }
         self.previous = expected;
         Ok(())

@@ -12,6 +12,7 @@ mod canonical;
 mod chunk;
 mod form;
 mod keys;
+mod mismatch;
 mod payload;
 mod version_2;
 
@@ -27,6 +28,7 @@ use super::error::{ErrorCode, Result, S3Error};
 use super::head::Head;
 use super::limits;
 use crate::time::UnixMs;
+use mismatch::SignedRequest;
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const SESSION_TOKEN: &str = "x-amz-security-token";
@@ -319,21 +321,14 @@ impl Credential {
         let Some(expected) = expected else {
             return Err(self.mismatch());
         };
-        Ok(self.payload.has_signed_chunks().then(|| {
-            let scope = &self.full_scope[self.access_key_bytes + 1..];
-            ChunkSigner::new(key, &self.timestamp, scope, expected)
-        }))
+        Ok(self
+            .payload
+            .has_signed_chunks()
+            .then(|| ChunkSigner::new(key, self, expected)))
     }
 
     fn mismatch(&self) -> S3Error {
-        S3Error::from(ErrorCode::SignatureDoesNotMatch)
-            .with("AWSAccessKeyId", self.access_key())
-            .with("StringToSign", self.string_to_sign.as_str())
-            .with("SignatureProvided", self.signature.as_str())
-            .with(
-                "CanonicalRequest",
-                String::from_utf8_lossy(&self.canonical_request),
-            )
+        SignedRequest::of(self).mismatch(&self.string_to_sign, &self.signature)
     }
 }
 

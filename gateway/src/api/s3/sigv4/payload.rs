@@ -3,6 +3,7 @@
 use super::super::error::{ErrorCode, Result, S3Error};
 use super::super::head::Head;
 use super::Scheme;
+use std::sync::Arc;
 
 pub(super) const HEADER: &str = "x-amz-content-sha256";
 pub(super) const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
@@ -10,8 +11,8 @@ pub(super) const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
 /// The kinds of payload, with the one that signed chunks refine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Payload {
-    /// The whole body has this SHA-256.
-    Sha256([u8; 32]),
+    /// The whole body has this SHA-256, in hex as it was sent. No body matches any other text.
+    Sha256(Arc<str>),
     /// `UNSIGNED-PAYLOAD`: the signature says nothing of the body.
     Unsigned,
     /// `STREAMING-AWS4-HMAC-SHA256-PAYLOAD`, or `…-TRAILER`: aws-chunked,
@@ -55,8 +56,7 @@ impl Payload {
                 return Err(S3Error::header_not_offered("x-amz-content-sha256"));
             }
             hex => {
-                let mut digest = [0; 32];
-                if hex::decode_to_slice(hex, &mut digest).is_err() {
+                if hex.len() != 64 || !hex.bytes().all(|byte| byte.is_ascii_hexdigit()) {
                     return Err(S3Error::argument(
                         "x-amz-content-sha256",
                         hex,
@@ -65,7 +65,7 @@ impl Payload {
                          valid sha256 value.",
                     ));
                 }
-                Self::Sha256(digest)
+                Self::Sha256(hex.into())
             }
         })
     }
@@ -89,11 +89,37 @@ pub(super) fn of_request<'a>(head: &'a Head<'_>, scheme: Scheme) -> Result<(Payl
         head.amz(HEADER)?
     };
     match (said, scheme) {
-        (Some(text), _) => Ok((Payload::parse(text)?, text)),
+        (Some(text), Scheme::Header) => Ok((Payload::parse(text)?, text)),
+        (Some(text), _) => Ok((optional(head, text)?, text)),
         (None, Scheme::Presigned | Scheme::Form) => Ok((Payload::Unsigned, UNSIGNED)),
         (None, Scheme::Header) => Err(S3Error::new(
             ErrorCode::InvalidRequest,
             "Missing required header for this request: x-amz-content-sha256",
         )),
+    }
+}
+
+/// The payload of a request with Signature Version 2, which cannot sign chunks.
+pub(super) fn of_version_2(head: &Head<'_>) -> Result<Payload> {
+    let Some(text) = head.amz(HEADER)? else {
+        return Ok(Payload::Unsigned);
+    };
+    Ok(match optional(head, text)? {
+        Payload::SignedChunks { .. } => Payload::Sha256(text.into()),
+        payload => payload,
+    })
+}
+
+/// Where a signature does not need the header, Amazon takes any value but [`UNSIGNED`] for a digest: reads go on, writes fail.
+/// Here chunks are decoded too, unless the lengths leave no room for their framing.
+fn optional(head: &Head<'_>, text: &str) -> Result<Payload> {
+    let decoded = head
+        .amz("x-amz-decoded-content-length")?
+        .and_then(|it| it.parse::<u64>().ok());
+    let is_unframed = decoded.is_some() && decoded == head.content_length();
+    match Payload::parse(text) {
+        Ok(payload) if payload.is_chunked() && is_unframed => Ok(Payload::Sha256(text.into())),
+        Err(error) if error.code() == ErrorCode::InvalidArgument => Ok(Payload::Sha256(text.into())),
+        read => read,
     }
 }

@@ -104,7 +104,7 @@ fn put_object_example() {
         ("x-amz-storage-class", "REDUCED_REDUNDANCY"),
     ];
     let got = authenticate_at("PUT", "/test$file.text", &headers, now()).unwrap();
-    assert!(matches!(got.payload(), Payload::Sha256(sha256) if hex::encode(sha256) == digest));
+    assert_eq!(got.payload(), &Payload::Sha256(digest.into()));
 }
 
 #[test]

@@ -18,7 +18,7 @@ use super::super::form::FormFields;
 use super::super::head::Head;
 use super::super::limits;
 use super::super::route::is_distinguishing;
-use super::{Authenticated, Credential, Payload, SESSION_TOKEN, Scheme, Version, check_clock};
+use super::{Credential, Payload, SESSION_TOKEN, Scheme, Version, check_clock};
 use crate::time::UnixMs;
 
 /// Parameters that botocore and the reference sign.
@@ -106,7 +106,7 @@ pub(super) fn of_request(head: &Head<'_>, claim: &Claim<'_>, now: UnixMs) -> Res
         None => (Scheme::Header, signed_date(head, now)?),
         Some(text) => (Scheme::Presigned, check_expires(text, now)?),
     };
-    let payload = Authenticated::anonymous(head)?.payload;
+    let payload = super::payload::of_version_2(head)?;
     let string_to_sign = |resource: &str| string_to_sign(head, date, resource);
     let path = resource_path(head);
     // Clients differ in whether the path of a bucket ends with a slash.
@@ -330,7 +330,7 @@ mod tests {
         target: &str,
         headers: &[(&str, &str)],
         now: &str,
-    ) -> Result<Authenticated> {
+    ) -> Result<super::super::Authenticated> {
         let parts = parts(method, target, headers);
         let endpoint = Endpoint::new(["us-west-1.s3.amazonaws.com"]);
         let head = Head::parse(&parts, &endpoint)?;
