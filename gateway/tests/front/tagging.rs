@@ -173,3 +173,58 @@ async fn tags_that_break_the_rules_change_nothing() {
         missing.expect_error(404, "NoSuchBucket");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn s3_control_changes_single_tags_of_a_bucket() {
+    let gateway = Gateway::start().await;
+    let client = bucket(&gateway).await;
+    let control = async |method: &str, rest: &str, body: &str| {
+        let target = format!("/v20180820/tags/arn%3Aaws%3As3%3A%3A%3A{rest}");
+        client
+            .send(
+                method,
+                &target,
+                &[("x-amz-account-id", "000000000000")],
+                body.as_bytes(),
+            )
+            .await
+    };
+    let tag = async |tags: &[(&str, &str)]| {
+        let body = document(tags)
+            .replace("Tagging", "TagResourceRequest")
+            .replace("TagSet", "Tags");
+        control("POST", "first", &body).await
+    };
+    assert!(
+        control("GET", "first", "")
+            .await
+            .expect(200)
+            .elements("Key")
+            .is_empty()
+    );
+    let (one, other) = tokio::join!(tag(&[("a", "1"), ("b", "2")]), tag(&[("c", "3"), ("d", "4")]));
+    assert_eq!((one.status, other.status), (204, 204));
+    tag(&[("a", "new")]).await.expect(204);
+    control("DELETE", "first?tagKeys=b&tagKeys=d", "")
+        .await
+        .expect(204);
+    let keys: Vec<String> = (0..49).map(|number| number.to_string()).collect();
+    let one_too_many: Vec<_> = keys.iter().map(|key| (key.as_str(), "")).collect();
+    tag(&one_too_many).await.expect_error(400, "BadRequest");
+    for shown in [
+        control("GET", "first", "").await,
+        client.send("GET", "/first?tagging=", &[], b"").await,
+    ] {
+        assert_eq!(shown.elements("Key"), ["c", "a"]);
+        assert_eq!(shown.elements("Value"), ["3", "new"]);
+    }
+    control("GET", "first/key", "")
+        .await
+        .expect_error(400, "InvalidArgument");
+    let absent = control("GET", "absent", "").await.expect(404);
+    assert!(
+        absent
+            .text()
+            .contains("<ErrorResponse><Error><Code>NoSuchBucket<")
+    );
+}

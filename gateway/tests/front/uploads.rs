@@ -165,3 +165,33 @@ async fn a_bucket_goes_with_its_unfinished_uploads_but_not_with_objects() {
         .await
         .expect_error(404, "NoSuchBucket");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_complete_is_repeated_only_with_the_same_parts() {
+    let gateway = Gateway::start().await;
+    let client = bucket(&gateway).await;
+    let target = format!("/buck/key?uploadId={}", begin(&client, "key").await);
+    let mut parts = Vec::new();
+    for (number, body) in [(1, b"one"), (2, b"two")] {
+        let part = client
+            .send("PUT", &format!("{target}&partNumber={number}"), &[], body)
+            .await;
+        let etag = part.header("etag").expect("an ETag");
+        parts.push(format!(
+            "<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>"
+        ));
+    }
+    let complete = async |parts: &[String]| {
+        let body = format!(
+            "<CompleteMultipartUpload>{}</CompleteMultipartUpload>",
+            parts.concat()
+        );
+        let answer = client.send("POST", &target, &[], body.as_bytes()).await;
+        answer.element("Code")
+    };
+    assert_eq!(complete(&parts[..1]).await, None);
+    assert_eq!(complete(&parts).await.as_deref(), Some("NoSuchUpload"));
+    assert_eq!(complete(&parts[1..]).await.as_deref(), Some("NoSuchUpload"));
+    assert_eq!(complete(&parts[..1]).await, None);
+    assert_eq!(client.send("GET", "/buck/key", &[], b"").await.text(), "one");
+}

@@ -40,6 +40,7 @@ macro_rules! error_codes {
     };
 }
 
+// Some messages differ from the reference: they are those that Amazon sends, which programs compare to the letter.
 error_codes! {
     AccessControlListNotSupported 400 "The bucket does not allow ACLs.";
     AccessDenied 403 "Access Denied";
@@ -59,7 +60,7 @@ error_codes! {
     IdMismatch 400 "Document ID does not match the specified configuration ID.";
     IllegalVersioningConfigurationException 400 "The Versioning element must be specified";
     IllegalLocationConstraintException 400 "The specified location constraint is not valid for this endpoint.";
-    IncompleteBody 400 "You did not provide the number of bytes specified by the Content-Length HTTP header.";
+    IncompleteBody 400 "You did not provide the number of bytes specified by the Content-Length HTTP header";
     /// The store is full: not an S3 code, but the HTTP status made for it.
     /// SDKs do not retry a 507, which is right: room comes from deletes.
     InsufficientStorage 507 "The store has no room left for this object, or too few vendors for its storage class. Reads and deletes go on; room comes back after deletes or with more vendors.";
@@ -72,9 +73,9 @@ error_codes! {
     InvalidChunkSizeError 403 "Only the last chunk is allowed to have a size less than 8192 bytes";
     InvalidDigest 400 "The Content-MD5 or checksum value that you specified is not valid.";
     InvalidEncryptionAlgorithmError 400 "The encryption request that you specified is not valid. The valid value is AES256.";
-    InvalidLocationConstraint 400 "The specified location (Region) constraint is not valid.";
+    InvalidLocationConstraint 400 "The specified location-constraint is not valid";
     InvalidObjectState 403 "The operation is not valid for the current state of the object.";
-    InvalidPart 400 "One or more of the specified parts could not be found. The part might not have been uploaded, or the specified entity tag might not have matched the part's entity tag.";
+    InvalidPart 400 "One or more of the specified parts could not be found.  The part may not have been uploaded, or the specified entity tag may not match the part's entity tag.";
     InvalidPartNumber 416 "The requested partnumber is not satisfiable";
     InvalidPartOrder 400 "The list of parts was not in ascending order. The parts list must be specified in order by part number.";
     InvalidPolicyDocument 400 "The content of the form does not meet the conditions specified in the policy document.";
@@ -94,13 +95,13 @@ error_codes! {
     MalformedPolicy 400 "Your policy contains a principal, an action, a resource or a condition that is not valid.";
     MalformedPOSTRequest 400 "The body of your POST request is not well-formed multipart/form-data.";
     MalformedTrailerError 400 "The request contained trailing data that was not well-formed or did not conform to our published schema.";
-    MalformedXML 400 "The XML that you provided was not well-formed or did not validate against our published schema.";
+    MalformedXML 400 "The XML you provided was not well-formed or did not validate against our published schema";
     MaxPostPreDataLengthExceeded 400 "Your POST request fields preceding the upload file were too large.";
     MaxMessageLengthExceeded 400 "Your request was too large.";
     MetadataTooLarge 400 "Your metadata headers exceed the maximum allowed metadata size.";
     MethodNotAllowed 405 "The specified method is not allowed against this resource.";
     MissingContentLength 411 "You must provide the Content-Length HTTP header.";
-    MissingRequestBodyError 400 "Request body is empty.";
+    MissingRequestBodyError 400 "Request Body is empty";
     MissingSecurityHeader 400 "Your request is missing a required header.";
     NoSuchBucket 404 "The specified bucket does not exist";
     NoSuchConfiguration 404 "The specified configuration does not exist.";
@@ -114,7 +115,7 @@ error_codes! {
     NoSuchReservation 404 "There is no such reservation.";
     NoSuchTagSet 404 "The TagSet does not exist";
     NoSuchUpload 404 "The specified multipart upload does not exist. The upload ID might not be valid, or the multipart upload might have been aborted or completed.";
-    NoSuchVersion 404 "The version ID specified in the request does not match an existing version.";
+    NoSuchVersion 404 "The specified version does not exist.";
     NoSuchWebsiteConfiguration 404 "The specified bucket does not have a website configuration";
     NotImplemented 501 "A header that you provided implies functionality that is not implemented.";
     /// Status only: a 304 has no body.
@@ -122,7 +123,7 @@ error_codes! {
     ObjectLockConfigurationNotFoundError 404 "Object Lock configuration does not exist for this bucket";
     OperationAborted 409 "A conflicting conditional operation is currently in progress against this resource. Try again.";
     OwnershipControlsNotFoundError 404 "The bucket ownership controls were not found";
-    PreconditionFailed 412 "At least one of the preconditions that you specified did not hold.";
+    PreconditionFailed 412 "At least one of the pre-conditions you specified did not hold";
     /// Not an S3 code; Ceph answers the same. SDKs do not retry a 403, which is right: only deletes or an operator
     /// help.
     QuotaExceeded 403 "The bucket's quota is used up. Room comes back after deletes, or with a greater quota.";
@@ -315,6 +316,22 @@ impl S3Error {
     /// request's ids. The `Error` element has no namespace, as in S3.
     pub fn to_xml(&self, resource: &str, request_id: &str, host_id: &str) -> String {
         let mut xml = XmlWriter::new();
+        self.write(&mut xml, resource, request_id, host_id);
+        xml.finish()
+    }
+
+    /// The same as S3 Control sends it: its SDKs look for the error and the ids inside an `ErrorResponse`.
+    pub(super) fn to_control_xml(&self, resource: &str, request_id: &str, host_id: &str) -> String {
+        let mut xml = XmlWriter::new();
+        xml.open("ErrorResponse");
+        self.write(&mut xml, resource, request_id, host_id);
+        xml.text("RequestId", request_id);
+        xml.text("HostId", host_id);
+        xml.close("ErrorResponse");
+        xml.finish()
+    }
+
+    fn write(&self, xml: &mut XmlWriter, resource: &str, request_id: &str, host_id: &str) {
         xml.open("Error");
         xml.text("Code", self.name());
         xml.text("Message", &self.message);
@@ -325,7 +342,6 @@ impl S3Error {
         xml.text("RequestId", request_id);
         xml.text("HostId", host_id);
         xml.close("Error");
-        xml.finish()
     }
 }
 

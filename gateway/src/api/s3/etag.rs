@@ -78,10 +78,10 @@ impl ETagCondition {
                 .map_or((false, rest), |after| (true, after));
             let (tag, after) = match after.strip_prefix('"') {
                 Some(quoted) => quoted.split_once('"').ok_or_else(bad)?,
-                // Unquoted, as some clients send it and S3 accepts it.
+                // Unquoted or with the last quote alone, as some clients send it and S3 accepts it.
                 None => after.split_at(after.find(',').unwrap_or(after.len())),
             };
-            let tag = tag.trim();
+            let tag = tag.trim().trim_end_matches('"');
             if !weak || keep_weak {
                 tags.push(ETag(tag.to_owned()));
             }

@@ -1,7 +1,7 @@
 //! One S3 request from head to answer: the order of the checks. What S3 demands is in [`crate::api::s3`], what an
 //! operation does in [`crate::api::s3::operations`].
 
-use crate::api::context::{Api, ApiContext};
+use crate::api::context::{Api, ApiContext, drop_session_cookie};
 use crate::api::iam;
 use crate::api::metrics::{ServerMetrics, Unfinished};
 use crate::api::reports::access_log::trail::{self, Answered};
@@ -301,6 +301,13 @@ impl S3Api {
             }
             Answer::Whole(if self.shared.websites.is_host_of(parts) {
                 error_page(&error, &ids)
+            } else if parts.headers.contains_key(s3::accepted::ACCOUNT) {
+                Reply {
+                    body: error
+                        .to_control_xml(parts.uri.path(), &ids.request_id, &ids.host_id)
+                        .into(),
+                    ..Reply::error(&error, "", &ids)
+                }
             } else {
                 Reply::error(&error, parts.uri.path(), &ids)
             })
@@ -337,7 +344,8 @@ impl Api for S3Api {
         let in_flight = InFlight::new(&self.metrics);
         let request_id = self.shared.random.number();
         let ids = self.ids(request_id);
-        let (parts, incoming) = request.into_parts();
+        let (mut parts, incoming) = request.into_parts();
+        drop_session_cookie(&mut parts.headers);
         let (parts, progress) = (Arc::new(parts), Arc::new(Progress::default()));
         let mut body = RequestBody::new(incoming, &parts.headers, self.metrics.received.clone());
         // On the heap: the states of all operations together are too large for every connection's task.

@@ -55,11 +55,22 @@ impl CreateBucketBody {
     /// constraint means here.
     ///
     /// # Errors
-    /// InvalidLocationConstraint.
+    /// IllegalLocationConstraintException for a name like `eu-west-1`, InvalidLocationConstraint for any other.
     pub fn check_region(&self, region: &str) -> Result<()> {
         match self.location_constraint.as_deref() {
             None | Some("") => Ok(()),
             Some(asked) if asked == region => Ok(()),
+            Some(asked)
+                if asked.split('-').count() > 2 && asked.ends_with(|last: char| last.is_ascii_digit()) =>
+            {
+                let message = format!(
+                    "The {asked} location constraint is incompatible for the region specific endpoint this request was sent to."
+                );
+                Err(
+                    S3Error::new(ErrorCode::IllegalLocationConstraintException, message)
+                        .with("LocationConstraint", asked),
+                )
+            }
             Some(asked) => {
                 Err(S3Error::from(ErrorCode::InvalidLocationConstraint).with("LocationConstraint", asked))
             }
@@ -247,7 +258,7 @@ mod tests {
         assert_eq!(body.check_region("eu-west-1"), Ok(()));
         assert_eq!(
             body.check_region("x").map_err(|e| e.code()),
-            Err(ErrorCode::InvalidLocationConstraint)
+            Err(ErrorCode::IllegalLocationConstraintException)
         );
         let directory = b"<CreateBucketConfiguration><Bucket/></CreateBucketConfiguration>";
         assert_eq!(

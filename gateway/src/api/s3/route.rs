@@ -4,6 +4,7 @@ use http::Method;
 use std::cmp::Reverse;
 use std::sync::LazyLock;
 
+use super::accepted::ACCOUNT;
 use super::error::{ErrorCode, Result, S3Error};
 use super::head::{Head, Level};
 use super::operations::{Operation, operations};
@@ -24,6 +25,7 @@ enum Refined {
     ByParameter(&'static str),
     ByValue(&'static str, &'static str),
     ByHeader(&'static str),
+    ByControlPath(&'static str),
 }
 
 /// A method of HTTP that S3 uses.
@@ -94,6 +96,12 @@ impl Route {
         Self { refined, ..self }
     }
 
+    /// Calls of S3 Control whose path begins so.
+    pub(crate) const fn of_control(self, path: &'static str) -> Self {
+        let refined = Refined::ByControlPath(path);
+        Self { refined, ..self }
+    }
+
     /// Whether this parameter is one of those that choose the operation.
     pub(crate) fn is_chosen_by(&self, name: &str) -> bool {
         self.parameters.contains(&name)
@@ -109,12 +117,18 @@ impl Route {
                 Refined::ByParameter(name) => head.has_parameter(name),
                 Refined::ByValue(name, value) => head.query().iter().any(|(n, v)| n == name && v == value),
                 Refined::ByHeader(name) => has_amz(head, name),
+                Refined::ByControlPath(path) => head.raw_path().starts_with(path) && has_amz(head, ACCOUNT),
             }
     }
 
     /// How much it asks for: of the routes that a request has, the one that asks for most is meant.
-    fn precision(&self) -> (usize, bool) {
-        (self.parameters.len(), !matches!(self.refined, Refined::No))
+    fn precision(&self) -> (usize, u8) {
+        let refinement = match self.refined {
+            Refined::No => 0,
+            Refined::ByParameter(_) | Refined::ByValue(..) | Refined::ByHeader(_) => 1,
+            Refined::ByControlPath(_) => 2,
+        };
+        (self.parameters.len(), refinement)
     }
 }
 

@@ -67,7 +67,8 @@ const OFFERED: &str = "ListBuckets CreateBucket HeadBucket DeleteBucket GetBucke
 
 /// What other stores do not have, and what is offered of S3 Control.
 const OWN: &str = "CreateReservation GetReservation ListReservations ExtendReservation DeleteReservation ReleaseObject \
-    GetReleaseReceipts GetAccountPublicAccessBlock PutAccountPublicAccessBlock DeleteAccountPublicAccessBlock";
+    GetReleaseReceipts GetAccountPublicAccessBlock PutAccountPublicAccessBlock DeleteAccountPublicAccessBlock \
+    ListTagsForResource TagResource UntagResource";
 
 #[test]
 fn every_operation_of_the_reference_stands_in_the_table_once() {
@@ -105,7 +106,7 @@ fn exactly_the_promised_operations_are_offered() {
 
 /// The smallest request that a row describes.
 fn smallest(route: &Route) -> http::request::Parts {
-    let path = match route.level {
+    let mut path = match route.level {
         Level::Service => "/",
         Level::Bucket => "/bucket",
         Level::Object => "/bucket/key",
@@ -117,6 +118,10 @@ fn smallest(route: &Route) -> http::request::Parts {
         Refined::ByParameter(name) => query = format!("{query}&{name}"),
         Refined::ByValue(name, value) => query = format!("{query}&{name}={value}"),
         Refined::ByHeader(name) => headers.push((name, "x")),
+        Refined::ByControlPath(start) => {
+            path = start;
+            headers.push(("x-amz-account-id", "x"));
+        }
     }
     let method = format!("{:?}", route.method).to_uppercase();
     parts(&method, &format!("{path}?{query}"), &headers)

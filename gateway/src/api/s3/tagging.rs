@@ -4,7 +4,7 @@ use super::error::{ErrorCode, Result, S3Error};
 use super::head::Head;
 use super::limits;
 use super::percent;
-use super::xml::XmlReader;
+use super::xml::{XmlReader, XmlWriter};
 
 const HEADER: &str = "x-amz-tagging";
 
@@ -47,16 +47,33 @@ impl Tags {
     /// # Errors
     /// MalformedXML; otherwise as [`Tags::checked`].
     pub fn parse_document(document: &[u8], tags_max: usize) -> Result<Self> {
-        let mut xml = XmlReader::open(document, "Tagging")?;
+        Self::parse_named(document, ["Tagging", "TagSet"], tags_max)
+    }
+
+    /// The same of a document whose root and set have these names.
+    pub(super) fn parse_named(document: &[u8], [root, set]: [&str; 2], tags_max: usize) -> Result<Self> {
+        let mut xml = XmlReader::open(document, root)?;
         let mut tags = None;
         while let Some(name) = xml.next_child()? {
-            if name != "TagSet" || tags.is_some() {
+            if name != set || tags.is_some() {
                 return Err(S3Error::malformed_xml());
             }
             tags = Some(Self::read_set(&mut xml, tags_max)?);
         }
         xml.finish()?;
         tags.ok_or_else(S3Error::malformed_xml)
+    }
+
+    /// Writes them as the element `set`.
+    pub(super) fn write(&self, xml: &mut XmlWriter, set: &str) {
+        xml.open(set);
+        for (key, value) in &self.0 {
+            xml.open("Tag");
+            xml.text("Key", key);
+            xml.text("Value", value);
+            xml.close("Tag");
+        }
+        xml.close(set);
     }
 
     /// Reads the `Tag` elements of the element that is open.
@@ -76,11 +93,18 @@ impl Tags {
     ///
     /// # Errors
     /// BadRequest for too many, else InvalidTag.
-    fn checked(tags: Vec<(String, String)>, tags_max: usize) -> Result<Self> {
+    pub(super) fn checked(tags: Vec<(String, String)>, tags_max: usize) -> Result<Self> {
+        let (whose, reserved) = match tags_max {
+            limits::OBJECT_TAGS_MAX => ("Object tags", "Your TagKey cannot be prefixed with aws:"),
+            _ => (
+                "The number of tags",
+                "System tags cannot be added/updated by requester",
+            ),
+        };
         if tags.len() > tags_max {
             return Err(S3Error::new(
                 ErrorCode::BadRequest,
-                format!("The number of tags cannot be greater than {tags_max}"),
+                format!("{whose} cannot be greater than {tags_max}"),
             ));
         }
         for (key, value) in &tags {
@@ -92,7 +116,7 @@ impl Tags {
                 .get(..4)
                 .is_some_and(|start| start.eq_ignore_ascii_case("aws:"))
             {
-                return Err(invalid("System tags cannot be added/updated by requester", key));
+                return Err(invalid(reserved, key));
             }
         }
         if has_duplicates(&tags) {

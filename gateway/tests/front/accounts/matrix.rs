@@ -29,6 +29,9 @@ DeleteBucketCors                             DELETE {b}?cors                    
 GetBucketTagging                             GET    {b}?tagging                      -      GetBucketTagging
 PutBucketTagging                             PUT    {b}?tagging                      -      PutBucketTagging
 DeleteBucketTagging                          DELETE {b}?tagging                      -      PutBucketTagging
+ListTagsForResource                          GET    v20180820/tags/arn%3Aaws%3As3%3A%3A%3A{b} - ListTagsForResource
+TagResource                                  POST   v20180820/tags/arn%3Aaws%3As3%3A%3A%3A{b} - TagResource
+UntagResource                                DELETE v20180820/tags/arn%3Aaws%3As3%3A%3A%3A{b} - UntagResource
 GetBucketVersioning                          GET    {b}?versioning                   -      GetBucketVersioning
 PutBucketVersioning                          PUT    {b}?versioning                   -      PutBucketVersioning
 GetBucketOwnershipControls                   GET    {b}?ownershipControls            -      GetBucketOwnershipControls
@@ -260,6 +263,7 @@ fn document(operation: &str) -> &'static str {
     match operation {
         "DeleteObjects" => "<Delete><Object><Key>k</Key></Object></Delete>",
         "PutObjectTagging" => "<Tagging><TagSet/></Tagging>",
+        "TagResource" => "<TagResourceRequest><Tags/></TagResourceRequest>",
         "PutObjectRetention" => "<Retention/>",
         "PutObjectLegalHold" => "<LegalHold><Status>ON</Status></LegalHold>",
         "UpdateObjectEncryption" => {
@@ -288,7 +292,9 @@ async fn send(accounts: &Accounts, who: &str, row: &Row, (bucket, request): (&st
             .await;
     }
     let source = format!("/{bucket}/k");
+    let owner = accounts.owner.to_string();
     let header = match row.operation {
+        "ListTagsForResource" | "TagResource" | "UntagResource" => Some(("x-amz-account-id", owner.as_str())),
         "CopyObject" | "UploadPartCopy" => Some(("x-amz-copy-source", source.as_str())),
         "RenameObject" => Some(("x-amz-rename-source", source.as_str())),
         "GetObjectAttributes" => Some(("x-amz-object-attributes", "ETag")),

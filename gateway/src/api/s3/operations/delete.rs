@@ -110,7 +110,7 @@ async fn many(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Resul
         DeleteOutcome {
             key: object.key,
             version_id: object.version_id,
-            outcome,
+            outcome: outcome.map_err(object_lock::without_reason),
         }
     });
     let outcomes = futures::stream::iter(deletes).buffered(DELETES_IN_FLIGHT);

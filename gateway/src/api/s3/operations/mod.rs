@@ -39,6 +39,7 @@ pub(crate) mod rename;
 pub(crate) mod replication;
 pub(crate) mod request_payment;
 mod reservations;
+mod resource_tags;
 pub(crate) mod select;
 mod tagging;
 pub(super) mod uploads;
@@ -90,6 +91,7 @@ const FAMILIES: &[&[Operation]] = &[
     replication::OPERATIONS,
     request_payment::OPERATIONS,
     reservations::OPERATIONS,
+    resource_tags::OPERATIONS,
     select::OPERATIONS,
     tagging::OPERATIONS,
     uploads::OPERATIONS,

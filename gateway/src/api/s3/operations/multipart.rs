@@ -69,7 +69,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         here: Yes(
             "conditions, part checksums, the object's checksum and `x-amz-mp-object-size` are compared; \
              where the upload asked for a `COMPOSITE` checksum, the parts are 1 to the last, each with its \
-             own; a repeated one answers the same for 24 h",
+             own; one repeated with the same parts answers the same for 24 h",
         ),
         body: BodyUse::Document {
             bytes_max: COMPLETE_BODY_MAX,
@@ -336,6 +336,10 @@ async fn complete(call: &Call<'_>, body: Body<'_>, request: &CompleteMultipartUp
         PutError::Failed(Error::Rejected(refused)) => of_part(refused, upload_id, &document.parts, request),
         other => write_error(other, &request.condition),
     })?;
+    // The upload may have been completed before, by a request that listed other parts.
+    if completed.etag != etag_of(parts.iter().map(|part| &part.etag)) {
+        return Err(no_such_upload(upload_id));
+    }
     let answer = CompleteAnswer {
         location: CompleteAnswer::location(call.url),
         bucket: bucket.clone(),
@@ -497,9 +501,6 @@ fn whole_of(
     request: &CompleteMultipartUpload,
     parts: &[PartFacts],
 ) -> Result<(Etag, Option<rows::Checksum>)> {
-    let digest = |(Etag::Md5(digest) | Etag::Multipart(digest, _), ..): &PartFacts| *digest;
-    let digests: Vec<u8> = parts.iter().flat_map(digest).collect();
-    let count = u32::try_from(parts.len()).unwrap_or(u32::MAX);
     let of_parts: Option<Vec<_>> = parts
         .iter()
         .map(|(_, checksum, bytes)| Some((object_checksum(checksum.as_ref()?)?.checksum, *bytes)))
@@ -518,7 +519,16 @@ fn whole_of(
         (None, _) => {}
     }
     Ok((
-        Etag::Multipart(md5(&digests), count),
+        etag_of(parts.iter().map(|(etag, ..)| etag)),
         checksum.as_ref().map(row_object_checksum),
     ))
+}
+
+/// The entity tag of an object whose parts have these.
+fn etag_of<'a>(parts: impl ExactSizeIterator<Item = &'a Etag>) -> Etag {
+    let count = u32::try_from(parts.len()).unwrap_or(u32::MAX);
+    let digests: Vec<u8> = parts
+        .flat_map(|(Etag::Md5(digest) | Etag::Multipart(digest, _))| *digest)
+        .collect();
+    Etag::Multipart(md5(&digests), count)
 }

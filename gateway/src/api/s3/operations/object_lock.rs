@@ -310,7 +310,11 @@ async fn get_configuration(call: &Call<'_>, request: &BucketRequest) -> Result<R
 
 async fn put_configuration(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result<Reply> {
     call.require_level(FEATURES_LEVEL, "Object lock").await?;
-    let root = Element::parse(&body.document().await?, CONFIGURATION)?;
+    let document = body.document().await?;
+    if document.is_empty() {
+        return Err(ErrorCode::MissingRequestBodyError.into());
+    }
+    let root = Element::parse(&document, CONFIGURATION)?;
     root.only(&["ObjectLockEnabled", "Rule"])?
         .required("ObjectLockEnabled")?
         .one_of(&[("Enabled", ())])?;
@@ -471,14 +475,19 @@ async fn change(
     }
 }
 
+const PROTECTED: &str = "Access Denied because object protected by object lock";
+
+/// For a key of DeleteObjects, where only Amazon's exact message tells a program that a lock is the cause.
+pub(super) fn without_reason(error: S3Error) -> S3Error {
+    if error.message().starts_with(PROTECTED) {
+        return S3Error::new(ErrorCode::AccessDenied, format!("{PROTECTED}."));
+    }
+    error
+}
+
 impl From<&LockProblem> for S3Error {
     fn from(problem: &LockProblem) -> Self {
-        let protected = |why: &str| {
-            Self::new(
-                ErrorCode::AccessDenied,
-                format!("Access Denied because object protected by object lock: {why}."),
-            )
-        };
+        let protected = |why: &str| Self::new(ErrorCode::AccessDenied, format!("{PROTECTED}: {why}."));
         match *problem {
             LockProblem::NotEnabled => Self::new(
                 ErrorCode::InvalidRequest,
@@ -486,7 +495,7 @@ impl From<&LockProblem> for S3Error {
             ),
             LockProblem::NeedsVersioning => Self::new(
                 ErrorCode::InvalidBucketState,
-                "Versioning must be 'Enabled' on a bucket with Object Lock, and stay so.",
+                "Versioning must be 'Enabled' on the bucket to apply a Object Lock configuration",
             ),
             LockProblem::LegalHold => protected("it is under a legal hold"),
             LockProblem::Retained { mode, until, left_ms } => {

@@ -100,7 +100,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
 ];
 
-/// The one path of S3 Control that is offered.
+/// Where S3 Control has an account's settings.
 const ACCOUNT_PATH: &str = "/v20180820/configuration/publicAccessBlock";
 const ROOT: &str = "PublicAccessBlockConfiguration";
 

@@ -124,7 +124,7 @@ impl ReadObject {
                 ));
             }
         };
-        let part_number = head.parameter("partNumber")?.map(parse_part_number).transpose()?;
+        let part_number = head.parameter("partNumber")?;
         let range = head.header("range")?;
         if part_number.is_some() && range.is_some() {
             return Err(S3Error::new(
@@ -132,6 +132,7 @@ impl ReadObject {
                 "Cannot specify both Range header and partNumber query parameter",
             ));
         }
+        let part_number = part_number.map(parse_part_number).transpose()?;
         Ok(Self {
             bucket: bucket(head)?,
             key: key(head)?,

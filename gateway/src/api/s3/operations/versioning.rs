@@ -98,6 +98,7 @@ impl ListObjectVersions {
         let version_id_marker = owned(head, MARKER)?;
         if let Some(marker) = &version_id_marker {
             if key_marker.is_empty() {
+                version_name(Some(marker.as_str()))?;
                 let message = "A version-id marker cannot be specified without a key marker.";
                 return Err(S3Error::argument(MARKER, marker, message));
             }
@@ -194,7 +195,13 @@ async fn put(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result
         let set = call.store.set_versioning(actor, bucket_ref(&bucket), versioning);
         Ok(set.await?)
     });
-    let done = done.map_err(|error| write_error(error, &WriteCondition::Always));
+    let done = done.map_err(|error| match error {
+        PutError::Failed(Error::Rejected(Rejection::Lock(_))) => S3Error::new(
+            ErrorCode::InvalidBucketState,
+            "An Object Lock configuration is present on this bucket, so the versioning state cannot be changed.",
+        ),
+        error => write_error(error, &WriteCondition::Always),
+    });
     audited(call, &request.bucket, done.boxed()).await?;
     Ok(Reply::empty(StatusCode::OK))
 }
