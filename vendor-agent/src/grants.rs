@@ -5,6 +5,9 @@ use crate::sync::{Shared, lock};
 use ed25519_dalek::{Signature, VerifyingKey};
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::codec;
 use ullage_model::ids::{ClusterId, Epoch, SessionId, VendorId};
@@ -14,6 +17,8 @@ use ullage_model::wire::chunk::{ChunkRefusal, GRANT_CONTEXT, Grant, GrantBody, P
 const VERIFIED_MAX: usize = 4096;
 /// How far cluster time is extrapolated past the last reply, in ms (design: agents stand still after it).
 const EXTRAPOLATED_MS: u64 = 10_000;
+/// How long a read waits to hear of the issuer of its grant: less than the 5 s that a gateway waits for a vendor at least.
+const ISSUER_WAIT: Duration = Duration::from_secs(3);
 
 /// Cluster time as this agent knows it.
 pub struct ClusterClock {
@@ -75,6 +80,7 @@ pub struct GrantContext {
 #[derive(Default)]
 pub struct Grants {
     issuers: Shared<Vec<PublicKey>>,
+    issuers_set: Notify,
     verified: Shared<HashMap<[u8; 64], (Grant, GrantBody)>>,
 }
 
@@ -82,6 +88,24 @@ impl Grants {
     /// Replaces the keys whose grants are good.
     pub fn set_issuers(&self, issuers: Vec<PublicKey>) {
         *lock(&self.issuers) = issuers;
+        self.issuers_set.notify_waiters();
+    }
+
+    /// Waits until `issuer` is known, for [`ISSUER_WAIT`] at most, and asks for a heartbeat by `report` if it is not. A metadata
+    /// node that leads right after it has joined issues grants before any heartbeat has told of its key.
+    pub(crate) async fn wait_for_issuer(&self, issuer: &PublicKey, report: &Notify) {
+        let is_known = || lock(&self.issuers).contains(issuer);
+        if is_known() {
+            return;
+        }
+        report.notify_one();
+        let end = Instant::now() + ISSUER_WAIT;
+        loop {
+            let set = self.issuers_set.notified();
+            if is_known() || timeout_at(end, set).await.is_err() {
+                return;
+            }
+        }
     }
 
     /// The body of `grant`, if it is good in `context`.
@@ -145,5 +169,32 @@ impl Grants {
         }
         verified.insert(signature, (grant.clone(), body.clone()));
         Ok(body)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_issuer_is_asked_for_and_a_stranger_given_up() {
+        let (grants, report) = (Grants::default(), Notify::new());
+        let (new, stranger) = (PublicKey([1; 32]), PublicKey([2; 32]));
+        let (begun, second) = (Instant::now(), Duration::from_secs(1));
+        let heartbeats = async {
+            timeout_at(begun + second, report.notified())
+                .await
+                .expect("a heartbeat is asked for");
+            grants.set_issuers(Vec::new());
+            tokio::time::sleep(second).await;
+            grants.set_issuers(vec![new]);
+        };
+        let waited = async {
+            grants.wait_for_issuer(&new, &report).await;
+            begun.elapsed()
+        };
+        assert_eq!(tokio::join!(waited, heartbeats).0, second);
+        grants.wait_for_issuer(&stranger, &report).await;
+        assert_eq!(begun.elapsed(), second + ISSUER_WAIT);
     }
 }

@@ -20,6 +20,11 @@ impl Agent {
     /// # Errors
     /// When the grant is not good, or too many copies are asked for. What is wrong with a copy is in the answer.
     pub async fn prove(self: &Arc<Self>, request: ProveRequest) -> Result<ProveReply, ChunkRefusal> {
+        if self.is_ready() {
+            self.grants
+                .wait_for_issuer(&request.grant.issuer, &self.report)
+                .await;
+        }
         let context = self.grant_context(request.session)?;
         if self.grants.check(&request.grant, &context)?.action != GrantAction::Read {
             return Err(ChunkRefusal::Grant("it allows no reading".to_owned()));

@@ -130,6 +130,11 @@ impl Agent {
     }
 
     async fn begin_read(self: &Arc<Self>, request: &ReadRequest) -> Result<Reading, ChunkRefusal> {
+        if self.is_ready() {
+            self.grants
+                .wait_for_issuer(&request.grant.issuer, &self.report)
+                .await;
+        }
         let context = self.grant_context(request.session)?;
         let body = self.grants.check(&request.grant, &context)?;
         if body.action != GrantAction::Read {
