@@ -4,7 +4,7 @@
 use crate::history::History;
 use crate::plan::{Event, FAULTS_MS, Fault, Host, Plan};
 use crate::stage::{Phase, Stage};
-use crate::watch;
+use crate::{monotonic, watch};
 use anyhow::{Context, bail};
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -143,6 +143,7 @@ impl<S: Scenario> Driver<'_, S> {
 
     fn step(&mut self) -> anyhow::Result<()> {
         self.history.set_now(self.now());
+        monotonic::set(self.sim.elapsed());
         if let Err(error) = self.sim.step() {
             bail!("a host ended: {error}");
         }

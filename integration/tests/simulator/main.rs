@@ -3,7 +3,7 @@
 //!
 //! - [`plan`]: what befalls the cluster; [`driver`]: makes it happen; [`stage`]: how far the run is.
 //! - [`raft`], with [`register`]: replication groups alone.
-//! - [`network`], [`time`], [`entropy`]: what the services get instead of the machine's.
+//! - [`network`], [`time`], [`monotonic`], [`entropy`]: what the services get instead of the machine's.
 //! - [`history`], [`linearizability`]: what clients saw, and whether that can be.
 //! - [`process`]: one process per seed. [`watch`]: panics, errors, and the digest of a run.
 
@@ -23,6 +23,7 @@ mod gateway;
 mod history;
 mod linearizability;
 mod metad;
+mod monotonic;
 mod network;
 mod plan;
 mod process;
@@ -66,6 +67,7 @@ fn one_seed() {
     // A thread of its own: the order of this one's hash maps was drawn before anybody could seed it.
     let simulated = std::thread::spawn(move || {
         entropy::seed_this_thread(seed);
+        monotonic::set(std::time::Duration::ZERO);
         simulate(&plan, print)
     });
     if let Err(panic) = simulated.join() {

@@ -1,0 +1,59 @@
+//! The clock that libraries read by `std::time::Instant`. By it h2 forgets a stream a second after its reset, and then
+//! answers late frames differently: on the machine's clock, a seed would take another course on a slower machine. So the
+//! function below takes the place of `clock_gettime` in this test binary.
+
+use rustix::fs::Timespec;
+use std::cell::Cell;
+use std::ffi::{c_char, c_int, c_void};
+use std::sync::OnceLock;
+use std::time::Duration;
+
+/// Of `<time.h>` on Linux.
+const CLOCK_MONOTONIC: c_int = 1;
+/// Of `<dlfcn.h>`: the next library that has the symbol.
+const RTLD_NEXT: *mut c_void = std::ptr::without_provenance_mut(usize::MAX);
+
+type ClockGettime = unsafe extern "C" fn(c_int, *mut Timespec) -> c_int;
+
+thread_local! {
+    static NOW: Cell<Option<Timespec>> = const { Cell::new(None) };
+}
+
+/// This thread's monotonic clock shows `now` until it is set again.
+pub fn set(now: Duration) {
+    NOW.set(Some(now.try_into().expect("a run lasts less than a day")));
+}
+
+/// Stands in for the C library's function of this name.
+///
+/// # Safety
+/// As for the C library's: `time` may be written.
+#[allow(unsafe_code)]
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn clock_gettime(clock: c_int, time: *mut Timespec) -> c_int {
+    unsafe extern "C" {
+        fn dlsym(library: *mut c_void, name: *const c_char) -> Option<ClockGettime>;
+    }
+    static REAL: OnceLock<ClockGettime> = OnceLock::new();
+    if let (CLOCK_MONOTONIC, Some(now)) = (clock, NOW.get()) {
+        // SAFETY: the caller gives a `struct timespec`, which on 64-bit Linux has this layout.
+        unsafe { time.write(now) };
+        return 0;
+    }
+    // SAFETY: the name ends with a zero byte, and is that of a function of this type.
+    let real =
+        REAL.get_or_init(|| unsafe { dlsym(RTLD_NEXT, c"clock_gettime".as_ptr()) }.expect("a C library"));
+    // SAFETY: the caller's arguments, under the same contract.
+    unsafe { real(clock, time) }
+}
+
+#[test]
+fn instants_follow_the_simulation() {
+    let on_its_own = std::thread::spawn(|| {
+        set(Duration::ZERO);
+        let start = std::time::Instant::now();
+        set(Duration::from_millis(1005));
+        start.elapsed()
+    });
+    assert_eq!(on_its_own.join().unwrap(), Duration::from_millis(1005));
+}
