@@ -355,6 +355,30 @@ impl Admin {
         self.json(&["vendor", "list"])
     }
 
+    /// The vendor that holds most. Copies are placed at random: any one named beforehand may hold nothing.
+    ///
+    /// # Errors
+    /// If the command fails, or there is no vendor.
+    pub fn fullest_vendor(&self) -> anyhow::Result<Vendor> {
+        let vendors = self.vendors()?.into_iter();
+        vendors
+            .max_by_key(|vendor| vendor.room.used)
+            .context("there is no vendor")
+    }
+
+    /// Waits until `status` says that all is well.
+    ///
+    /// # Errors
+    /// What it said when the time was over.
+    pub async fn wait_until_healthy(&self, limit: Duration) -> anyhow::Result<()> {
+        settle::until(limit, async || {
+            let status = self.status()?;
+            ensure!(status.healthy, "{}", status.summary);
+            Ok(())
+        })
+        .await
+    }
+
     /// `fat show BUCKET/KEY`.
     ///
     /// # Errors

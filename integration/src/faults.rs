@@ -11,6 +11,7 @@ use rand::rngs::StdRng;
 use rustix::ioctl;
 
 use crate::clients::find;
+use crate::process::read_sparse;
 
 /// The unit in which a file is searched for bytes that are not zero.
 const BLOCK_BYTES: usize = 4096;
@@ -53,10 +54,12 @@ pub fn clock_off_by(library: &Path, seconds: &str) -> Vec<(String, String)> {
 /// # Errors
 /// If the file cannot be read.
 pub fn written_blocks(path: &Path) -> anyhow::Result<Vec<u64>> {
-    let bytes = std::fs::read(path).with_context(|| format!("read {}", path.display()))?;
-    let blocks = bytes.chunks(BLOCK_BYTES).enumerate();
-    let written = blocks.filter(|(_, block)| block.iter().any(|byte| *byte != 0));
-    Ok(written.map(|(index, _)| (index * BLOCK_BYTES) as u64).collect())
+    let parts = read_sparse(path).with_context(|| format!("read {}", path.display()))?;
+    let blocks = parts
+        .iter()
+        .flat_map(|(start, bytes)| (*start..).step_by(BLOCK_BYTES).zip(bytes.chunks(BLOCK_BYTES)));
+    let written = blocks.filter(|(_, block)| ![0; BLOCK_BYTES].starts_with(block));
+    Ok(written.map(|(offset, _)| offset).collect())
 }
 
 /// Flips one bit of the byte at `offset`.

@@ -1,10 +1,14 @@
 //! What a process and a directory look like from outside: memory, processor time, bytes on disk.
 
+use std::fs::File;
+use std::io::{self, Read as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use rustix::fs::{Advice, SeekFrom, fadvise, seek};
+use rustix::io::Errno;
 
 /// The kernel's clock ticks per second in `/proc/PID/stat` (`USER_HZ`, 100 on every Linux of today).
 const TICKS_PER_SECOND: u64 = 100;
@@ -71,6 +75,33 @@ pub fn disk_bytes(directory: &Path) -> u64 {
         }
     });
     total
+}
+
+/// The parts of a file between its holes, each with its offset. Segment files are mostly holes.
+///
+/// # Errors
+/// If the file cannot be read.
+pub fn read_sparse(path: &Path) -> io::Result<Vec<(u64, Vec<u8>)>> {
+    let file = File::open(path)?;
+    // Room that is only reserved counts as a hole until the kernel reads ahead into it: so all holes are found first.
+    fadvise(&file, 0, None, Advice::Random)?;
+    let (mut ranges, mut end) = (Vec::new(), 0);
+    loop {
+        let start = match seek(&file, SeekFrom::Data(end)) {
+            Err(Errno::NXIO) => break,
+            start => start?,
+        };
+        end = seek(&file, SeekFrom::Hole(start))?;
+        ranges.push((start, end));
+    }
+    let mut parts = Vec::new();
+    for (start, end) in ranges {
+        seek(&file, SeekFrom::Start(start))?;
+        let mut bytes = Vec::new();
+        (&file).take(end - start).read_to_end(&mut bytes)?;
+        parts.push((start, bytes));
+    }
+    Ok(parts)
 }
 
 /// Calls `visit` with every file below a directory. Entries that vanish during the walk are passed over.

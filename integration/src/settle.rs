@@ -5,8 +5,10 @@ use std::time::{Duration, Instant};
 
 use crate::seed::number_from_env;
 
-/// How often a state is looked at.
-const POLL: Duration = Duration::from_millis(100);
+/// Shortest and longest pause between two looks. Most looks start a process, so a long wait looks less often.
+const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(500));
+/// Between those, a pause is the time waited so far divided by this.
+const PAUSE_DIVISOR: u32 = 16;
 
 /// How long upkeep may take, lease deadlines included: `ULLAGE_TEST_SETTLE_SECONDS`, or three minutes.
 #[must_use]
@@ -22,14 +24,14 @@ pub async fn until<T>(
     limit: Duration,
     mut look: impl AsyncFnMut() -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
-    let end = Instant::now() + limit;
+    let begun = Instant::now();
     loop {
         match look().await {
             Ok(value) => return Ok(value),
-            Err(error) if Instant::now() >= end => {
+            Err(error) if begun.elapsed() >= limit => {
                 return Err(error.context(format!("still so after {limit:?}")));
             }
-            Err(_) => tokio::time::sleep(POLL).await,
+            Err(_) => tokio::time::sleep((begun.elapsed() / PAUSE_DIVISOR).clamp(PAUSE.0, PAUSE.1)).await,
         }
     }
 }

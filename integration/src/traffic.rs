@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use anyhow::Context as _;
 use rand::Rng as _;
@@ -37,6 +38,8 @@ pub struct Plan {
     /// How often an operation is tried before its outcome is called unknown: once, or, as SDKs do, a few times
     /// with growing pauses.
     pub attempts: u32,
+    /// Pause of a writer after each acknowledged operation: for tests that need time to pass, not load.
+    pub pause: Duration,
 }
 
 impl Plan {
@@ -51,6 +54,7 @@ impl Plan {
             lengths: vec![0, 1, 100, 4096, 4097, 40_000, 300_000, 5_000_000, PART_BYTES + 77],
             delete_every: 6,
             attempts: 1,
+            pause: Duration::ZERO,
         }
     }
 }
@@ -85,9 +89,12 @@ impl Traffic {
                     while !stop.load(Ordering::Relaxed) {
                         if writer.step(step).await {
                             done.fetch_add(1, Ordering::Relaxed);
+                            if !writer.plan.pause.is_zero() {
+                                tokio::time::sleep(writer.plan.pause).await;
+                            }
                         } else {
                             // The server is gone or refuses; asking at once again only burns the processor.
-                            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+                            tokio::time::sleep(Duration::from_millis(20)).await;
                         }
                         step += 1;
                     }

@@ -10,7 +10,7 @@ mod plan;
 
 pub use network::{Direction, Host, Limit, Network, Placement};
 pub use node::{Node, Service};
-pub use plan::{AgentPlan, Plan};
+pub use plan::{AgentPlan, IMPATIENT, Plan};
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -132,6 +132,12 @@ impl Cluster {
         }
         for gateway in &mut self.gateways {
             gateway.wait_ready(limit).await?;
+        }
+        // A new cluster is ready a moment before its format level has risen, and refuses newer commands until then.
+        // It counts chunks from that moment on; older releases may never do so.
+        let under_test = binary()?;
+        if self.metads.iter().all(|node| node.binary == under_test) {
+            self.admin(0).wait_until_well(limit).await?;
         }
         for (entrance, vendor, later) in std::mem::take(&mut self.ways) {
             self.distances
@@ -264,6 +270,15 @@ impl Cluster {
             .iter()
             .position(|node| node.address.to_string() == member.address);
         found.with_context(|| format!("{member:?} is none of the test's nodes"))
+    }
+
+    /// The index of the vendor of this name.
+    ///
+    /// # Errors
+    /// If it is none of these.
+    pub fn agent_named(&self, name: &str) -> anyhow::Result<usize> {
+        let found = self.agents.iter().position(|node| node.name == name);
+        found.with_context(|| format!("{name} is none of the test's vendors"))
     }
 
     /// Waits until every metadata node that runs leads or follows: `metad list` names a leader.

@@ -21,6 +21,11 @@ pub(super) const S3_PORT: u16 = 9000;
 /// The gateway's admin API, health and metrics.
 pub(super) const GATEWAY_ADMIN_PORT: u16 = 9001;
 
+/// For [`Plan::metad_settings`]: a vendor is given up after seconds instead of ten minutes, but is not missed when a busy
+/// disk holds it up for a second or two.
+pub const IMPATIENT: &str = "vendors.heartbeat_ms = 300\nvendors.stale_ms = 3000\nvendors.dead_ms = 4000\n\
+                             vendors.give_up_ms = 5000";
+
 /// What a cluster is made of. The defaults are 3 metadata nodes, 4 vendors of 2 devices each, and 2 gateways.
 #[derive(Clone, Debug)]
 pub struct Plan {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
+use ullage_integration::cluster::{AgentPlan, Cluster, IMPATIENT, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::daemon::{output_within, ready_deadline, ullage};
 use ullage_integration::http1::Body;
@@ -14,9 +14,6 @@ use ullage_integration::{seed, settle};
 const BUCKET: &str = "watched";
 /// How long a fault may take to show, or its end.
 const SHOWS_WITHIN: Duration = Duration::from_secs(120);
-/// A vendor is dead after seconds, and given up soon after.
-const IMPATIENT: &str = "vendors.heartbeat_ms = 300\nvendors.stale_ms = 1000\nvendors.dead_ms = 2500\n\
-                         vendors.give_up_ms = 5000";
 
 async fn started(metads: usize) -> anyhow::Result<Cluster> {
     let agent = AgentPlan {
@@ -151,6 +148,9 @@ async fn metadata_without_a_leader_shows_and_clears() -> anyhow::Result<()> {
         s3.put(BUCKET, "taken", Body::Bytes(b"x")).await.map(drop)
     })
     .await?;
+    // That write needed no vendor: they may not have found the new leader yet.
+    cluster.wait_for_vendors(cluster.agents.len()).await?;
+    cluster.admin(0).wait_until_healthy(SHOWS_WITHIN).await?;
     let told = doctor(&cluster)?;
     ensure!(told.ends_with("All is well.\n"), "{told}");
     Ok(())

@@ -64,21 +64,22 @@ async fn damage_that_nobody_has_read_is_found_and_the_vendor_is_emptied() -> any
         stored.push((key, content));
     }
     settle::until(ready_deadline(), async || {
-        for number in 1..=4 {
-            let row = standing(&admin, &format!("vendor-{number}"))?;
+        for vendor in admin.vendors()?.iter().filter(|vendor| vendor.room.used > 0) {
+            let row = standing(&admin, &vendor.name)?;
             ensure!(row["passed"].as_u64() > Some(0), "{row}");
         }
         Ok(())
     })
     .await?;
     let mut random = seed::generator(seed, 1);
-    for device in cluster.devices(0) {
+    let ruined = admin.fullest_vendor()?.name;
+    for device in cluster.devices(cluster.agent_named(&ruined)?) {
         for segment in layout::segment_files(&device) {
             ruin(&segment, &mut random)?;
         }
     }
     settle::until(settle::deadline(), async || {
-        let row = standing(&admin, "vendor-1")?;
+        let row = standing(&admin, &ruined)?;
         ensure!(
             row["wrong"].as_u64() >= Some(3) && row["distrusted"] == true,
             "{row}"
@@ -86,7 +87,7 @@ async fn damage_that_nobody_has_read_is_found_and_the_vendor_is_emptied() -> any
         let vendors = admin.vendors()?;
         let emptied = vendors
             .iter()
-            .find(|vendor| vendor.name == "vendor-1")
+            .find(|vendor| vendor.name == ruined)
             .context("it is there")?;
         ensure!(emptied.plan == "drain" && emptied.room.used == 0, "{emptied:?}");
         Ok(())
@@ -94,12 +95,12 @@ async fn damage_that_nobody_has_read_is_found_and_the_vendor_is_emptied() -> any
     .await?;
     admin.wait_until_well(settle::deadline()).await?;
     let status = admin.run(&["status"])?;
-    ensure!(status.contains("vendor-1"), "nobody is told: {status}");
+    ensure!(status.contains(&ruined), "nobody is told: {status}");
     for (key, content) in &stored {
         s3.check(BUCKET, key, *content).await?;
     }
-    for number in 2..=4 {
-        let row = standing(&admin, &format!("vendor-{number}"))?;
+    for other in cluster.agents.iter().filter(|node| node.name != ruined) {
+        let row = standing(&admin, &other.name)?;
         ensure!(row["wrong"] == 0 && row["distrusted"] == false, "{row}");
     }
     Ok(())
@@ -148,9 +149,13 @@ async fn who_has_its_copies_never_fails() -> anyhow::Result<()> {
     let written = writer.await??;
     println!("{written} objects were written, {turn} vendors restarted or drained");
     for number in 1..=4 {
-        let row = standing(&admin, &format!("vendor-{number}"))?;
+        let row = settle::until(ready_deadline(), async || {
+            let row = standing(&admin, &format!("vendor-{number}"))?;
+            ensure!(row["passed"].as_u64() > Some(50), "{row}");
+            Ok(row)
+        })
+        .await?;
         println!("{row}");
-        ensure!(row["passed"].as_u64() > Some(50), "{row}");
         ensure!(row["wrong"] == 0 && row["distrusted"] == false, "{row}");
     }
     Ok(())

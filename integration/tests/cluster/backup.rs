@@ -431,10 +431,12 @@ async fn the_last_of_three_metadata_nodes_goes_on_alone() -> anyhow::Result<()> 
     settle::until(Duration::from_secs(60), async || {
         let members = cluster.admin(0).members()?;
         let voters = members.members.iter().filter(|member| member.voter).count();
-        ensure!(voters == 3, "{members:?}");
+        ensure!(voters == 3 && !members.joint, "{members:?}");
         Ok(())
     })
     .await?;
+    // The leader shows a change of members before the others have it; a later write brings it to a majority.
+    writes_again(&s3, BESIDE, "with three").await?;
     // All three have it now: the one that was left may go.
     cluster.metads[left].kill()?;
     writes_again(&s3, BESIDE, "as before").await?;

@@ -279,7 +279,9 @@ async fn a_vendor_that_is_away_signs_when_it_is_back() -> anyhow::Result<()> {
     let s3 = cluster.s3(0);
     let content = Content::new(seed, KEY, BYTES);
     s3.put(BUCKET, KEY, Body::Content(content)).await?;
-    cluster.agents[1].kill()?;
+    let name = cluster.admin(0).fullest_vendor()?.name;
+    let away = cluster.agent_named(&name)?;
+    cluster.agents[away].kill()?;
     let directory = TempDir::new()?;
     let file = directory.path().join("cask");
     let object = format!("s3://{BUCKET}/{KEY}");
@@ -289,12 +291,15 @@ async fn a_vendor_that_is_away_signs_when_it_is_back() -> anyhow::Result<()> {
     let later = format!("ullage admin release status {}", receipts.display());
     ensure!(told.contains(&later), "{told}");
     let waiting = verify(&receipts)?;
-    ensure!(waiting.contains("vendor-2 has still to sign for"), "{waiting}");
+    ensure!(
+        waiting.contains(&format!("{name} has still to sign for")),
+        "{waiting}"
+    );
 
-    cluster.agents[1].restart().await?;
+    cluster.agents[away].restart().await?;
     let status = ["release", "status", &receipts.display().to_string(), "--wait"];
     let told = run(&mut admin(&cluster, &status)?)?;
-    ensure!(told.contains("vendor-2") && !told.contains("Later:"), "{told}");
+    ensure!(told.contains(&name) && !told.contains("Later:"), "{told}");
     let proven = verify(&receipts)?;
     ensure!(proven.contains(&format!("erased {COPIES} copies")), "{proven}");
     Ok(())

@@ -126,14 +126,19 @@ async fn copies_lie_where_their_class_allows_and_the_store_says_why() -> anyhow:
     let names: Vec<String> = cluster.agents.iter().map(|node| node.name.clone()).collect();
     s3.create_bucket(BUCKET).await?;
     cluster.agents[UNSTEADY].kill()?;
-    // How far vendors are is known when they have been probed.
+    // How far vendors are is known when they have been probed, and more than once if a probe was held up.
     settle::until(settle::deadline(), async || {
-        let far = admin.paths()?.into_iter().filter_map(|path| path.rtt_us);
-        let far: Vec<f64> = far.collect();
-        ensure!(
-            far.len() + 1 >= VENDORS.len() && far.iter().any(|us| *us > 100_000.0),
-            "{far:?}"
-        );
+        let paths = admin.paths()?;
+        for vendor in admin.vendors()? {
+            let at = cluster.agent_named(&vendor.name)?;
+            let path = paths.iter().find(|path| path.vendor == vendor.vendor);
+            let is_far = path.and_then(|path| path.rtt_us).map(|us| us > 75_000.0);
+            ensure!(
+                at == UNSTEADY || is_far == Some(VENDORS[at].2 > 0),
+                "{}: {path:?}",
+                vendor.name
+            );
+        }
         Ok(())
     })
     .await?;

@@ -32,6 +32,7 @@ async fn goes_on(
     // Where a disk stands still, a write may be told to come again. It must succeed then.
     let plan = Plan {
         attempts: patient::ATTEMPTS,
+        pause: Duration::from_millis(750),
         ..Plan::varied(BUCKET, seed)
     };
     let traffic = Traffic::start(s3, &plan, round, history);

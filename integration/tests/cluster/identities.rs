@@ -346,6 +346,8 @@ async fn start() -> anyhow::Result<(Cluster, Authority)> {
     let plan = Plan {
         agents: vec![AgentPlan::default(); 2],
         gateways: 1,
+        // These tests call single nodes and take their first answer: a busy moment must not start an election.
+        metad_settings: "raft.election_min_ms = 5000\nraft.election_max_ms = 6000".to_owned(),
         ..Plan::default()
     };
     let cluster = Cluster::start(plan).await?;

@@ -2,6 +2,14 @@
 //!
 //! All of them are one binary: a binary for each would link the same crates again and again.
 
+/// Tests start in the order of their names. These take long, and would otherwise run alone at the end.
+#[path = "."]
+mod ahead {
+    mod reservations;
+    mod settlement;
+    mod vendor;
+}
+
 mod alerts;
 mod audits;
 mod backup;
@@ -23,10 +31,7 @@ mod past;
 mod paths;
 mod placement;
 mod races;
-mod reservations;
 mod restart;
 mod seats;
-mod settlement;
 mod upkeep;
-mod vendor;
 mod vendor_returns;

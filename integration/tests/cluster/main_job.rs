@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
+use futures::{StreamExt as _, TryStreamExt as _};
 use ullage_integration::admin_json::Status;
 use ullage_integration::clients::skip;
 use ullage_integration::cluster::Cluster;
@@ -159,6 +160,23 @@ fn check_placement(cluster: &Cluster, key: &str, length: u64) -> anyhow::Result<
     Ok(())
 }
 
+/// Stores the keys that `boto3_two_gateways.py` lists, half by each gateway, but for every 25th, which it stores itself: a
+/// request costs boto3 several times what it costs the cluster.
+async fn put_most_keys(cluster: &Cluster, keys: u64) -> anyhow::Result<()> {
+    let clients = [cluster.s3(0), cluster.s3(1)];
+    clients[0].create_bucket("many-keys").await?;
+    let numbers = (0..keys).filter(|number| !number.is_multiple_of(25));
+    futures::stream::iter(numbers.zip(clients.iter().cycle()))
+        .map(Ok)
+        .try_for_each_concurrent(32, |(number, s3)| async move {
+            let (key, body) = (format!("many/{number:05}"), number.to_string());
+            s3.put("many-keys", &key, Body::Bytes(body.as_bytes()))
+                .await
+                .map(drop)
+        })
+        .await
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn what_one_gateway_answered_the_other_shows() -> anyhow::Result<()> {
     let name = "what_one_gateway_answered_the_other_shows";
@@ -181,7 +199,9 @@ async fn what_one_gateway_answered_the_other_shows() -> anyhow::Result<()> {
             .join(name)
     };
     let endpoints = [0, 1].map(|gateway: usize| format!("http://{}", cluster.gateways[gateway].address));
-    let keys = seed::number_from_env("ULLAGE_TEST_CLUSTER_KEYS", 10_000).to_string();
+    let keys = seed::number_from_env("ULLAGE_TEST_CLUSTER_KEYS", 10_000);
+    put_most_keys(&cluster, keys).await?;
+    let keys = keys.to_string();
     let two = script("boto3_two_gateways.py");
     let printed = python.run(
         work.path(),

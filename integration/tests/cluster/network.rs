@@ -44,8 +44,13 @@ impl Drop for Server {
     }
 }
 
+/// The answer to a datagram that is to come through.
 fn ask(from: &Host, to: &Host) -> anyhow::Result<String> {
-    let output = datagrams(from, "ask", to)?.output()?;
+    ask_within(from, to, 60)
+}
+
+fn ask_within(from: &Host, to: &Host, seconds: u32) -> anyhow::Result<String> {
+    let output = datagrams(from, "ask", to)?.arg(seconds.to_string()).output()?;
     Ok(String::from_utf8_lossy(&output.stdout).trim_end().to_owned())
 }
 
@@ -66,13 +71,13 @@ fn hosts_reach_each_other_unless_cut_and_routers_count() -> anyhow::Result<()> {
     assert_eq!(ask(&far, &near)?, hops(3));
 
     near.cut(&far, Direction::Out)?;
-    assert_eq!(ask(&near, &far)?, "nothing");
+    assert_eq!(ask_within(&near, &far, 1)?, "nothing");
     assert_eq!(ask(&near, &also_near)?, hops(0), "only what was named is cut");
     near.heal()?;
     assert_eq!(ask(&near, &far)?, hops(3));
 
     near.cut(&also_near, Direction::In)?;
-    assert_eq!(ask(&also_near, &near)?, "nothing");
+    assert_eq!(ask_within(&also_near, &near, 1)?, "nothing");
     near.heal()?;
     assert_eq!(ask(&also_near, &near)?, hops(0));
     Ok(())

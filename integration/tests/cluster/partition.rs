@@ -24,7 +24,12 @@ async fn minority_is_silent(
     old: Content,
     round: usize,
 ) -> anyhow::Result<()> {
-    let read = tokio::time::timeout(ASKED_FOR, cut_off.get(BUCKET, key)).await;
+    let content = Content::new(seed, &format!("lost#{round}"), 300);
+    let lost = format!("minority/{round}");
+    let (read, write) = tokio::join!(
+        tokio::time::timeout(ASKED_FOR, cut_off.get(BUCKET, key)),
+        tokio::time::timeout(ASKED_FOR, cut_off.put(BUCKET, &lost, Body::Content(content))),
+    );
     if let Ok(Ok(answer)) = read
         && answer.status() == 200
     {
@@ -34,10 +39,7 @@ async fn minority_is_silent(
         );
         anyhow::bail!("round {round}: the minority served a read");
     }
-    let content = Content::new(seed, &format!("lost#{round}"), 300);
-    let key = format!("minority/{round}");
-    let write = cut_off.put(BUCKET, &key, Body::Content(content));
-    if let Ok(Ok(answer)) = tokio::time::timeout(ASKED_FOR, write).await {
+    if let Ok(Ok(answer)) = write {
         anyhow::bail!("round {round}: the minority took a write: {answer:?}");
     }
     Ok(())

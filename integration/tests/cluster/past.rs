@@ -7,7 +7,7 @@ use anyhow::{Context as _, ensure};
 use serde::Deserialize;
 use ullage_gateway::time::UnixMs;
 use ullage_integration::admin_json::{Admin, FatObject, Id};
-use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
+use ullage_integration::cluster::{AgentPlan, Cluster, IMPATIENT, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::{Request, S3};
@@ -18,9 +18,6 @@ const OBJECT: &str = "past/wine";
 /// Two chunks.
 const BYTES: u64 = (4 << 20) + 17;
 const WITHIN: Duration = Duration::from_secs(120);
-/// A vendor is given up after a few seconds instead of ten minutes.
-const IMPATIENT: &str = "vendors.heartbeat_ms = 300\nvendors.stale_ms = 1000\nvendors.dead_ms = 2500\n\
-                         vendors.give_up_ms = 5000";
 
 #[derive(Debug, Deserialize)]
 struct Event {
@@ -161,7 +158,14 @@ async fn the_fat_is_shown_as_it_was_before_a_drain_and_a_loss() -> anyhow::Resul
     }
     ensure!(copies(&shown(&admin, &["--at", "0s"])?) == copies(&shown(&admin, &[])?));
 
-    let told = history(&admin)?;
+    // A copy is erased only when the gateway has said that it reads it no more, with the next renewal of its session.
+    let told = settle::until(WITHIN, async || {
+        let told = history(&admin)?;
+        let is_erased = |it: &Event| it.event == "erased" && it.from == vendors[at].name;
+        ensure!(told.iter().any(is_erased), "{told:?}");
+        Ok(told)
+    })
+    .await?;
     let is = |event: &str, from: &str, reason: &str| {
         let mut of = told.iter();
         of.any(|it| it.event == event && (from.is_empty() || it.from == from) && it.reason == reason)

@@ -51,7 +51,8 @@ async fn a_conditional_write_has_exactly_one_winner() -> anyhow::Result<()> {
                 Content::new(
                     seed,
                     &format!("{key}#{round}.{racer}"),
-                    if round % 3 == 0 { 9000 } else { 90 },
+                    // Never as long as what it replaces: bodies can be equal by chance, and then the ETag would stay.
+                    round / 100 + if round % 3 == 0 { 9000 } else { 90 },
                 )
             })
             .collect();

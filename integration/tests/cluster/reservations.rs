@@ -22,6 +22,8 @@ const HEADER: &str = "x-ullage-reservation";
 /// Enough that three of the vendors cannot keep all that four did.
 const RESERVED: &str = "96MiB";
 const RESERVED_BYTES: u64 = 96 * MIB;
+/// The life of a reservation whose end is waited for.
+const BRIEF: &str = "10s";
 /// More than all vendors have.
 const MOST_OBJECTS: u32 = 400;
 
@@ -119,6 +121,16 @@ async fn turns(admin: &Admin, name: &str, state: &str) -> anyhow::Result<Reserva
     .await
 }
 
+/// Keeps a brief reservation from ending; returns only if that fails.
+async fn keep_extending(admin: &Admin, name: &str) -> anyhow::Error {
+    loop {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        if let Err(error) = admin.reservation(&["reserve", "extend", name, "--for", BRIEF]) {
+            return error;
+        }
+    }
+}
+
 fn refused(answer: &Response, status: u16, code: &str) -> anyhow::Result<()> {
     let named = answer.element("Code");
     ensure!(
@@ -179,11 +191,15 @@ async fn reserved_room_outlives_a_full_store_and_what_is_lost() -> anyhow::Resul
     println!("{} objects of others, then {}", others.stored.len(), full.text());
     others.give_back(&root, 12).await?;
     let brief = settle::until(settle::deadline(), async || {
-        admin.reservation(&[&create[..], &["15s"]].concat())
+        admin.reservation(&[&create[..], &[BRIEF]].concat())
     })
     .await?
     .reservation;
-    let (_, full) = others.fill(&root, None).await?;
+    // It must outlast the filling, however long that takes.
+    let (_, full) = tokio::select! {
+        filled = others.fill(&root, None) => filled?,
+        error = keep_extending(&admin, &brief) => return Err(error),
+    };
     refused(&full, 507, "InsufficientStorage")?;
     // It is over by itself, and what it kept is anybody's.
     turns(&admin, &brief, "expired").await?;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use ullage_integration::cluster::Cluster;
 use ullage_integration::content::Content;
 use ullage_integration::history::History;
@@ -46,7 +46,13 @@ async fn everything_killed_at_once_comes_back_with_everything_acknowledged() -> 
 
 /// Writes, reads back and deletes until told to stop, as SDKs do; an error is one that their retry did not
 /// cover.
-async fn work(s3: S3, seed: u64, name: usize, stop: Arc<AtomicBool>) -> anyhow::Result<u64> {
+async fn work(
+    s3: S3,
+    seed: u64,
+    name: usize,
+    stop: Arc<AtomicBool>,
+    all_done: Arc<AtomicU64>,
+) -> anyhow::Result<()> {
     let mut done = 0;
     while !stop.load(Ordering::Relaxed) {
         let key = format!("worker-{name}/{:05}", done % 50);
@@ -65,8 +71,19 @@ async fn work(s3: S3, seed: u64, name: usize, stop: Arc<AtomicBool>) -> anyhow::
             answer.expect(204)?;
         }
         done += 1;
+        all_done.fetch_add(1, Ordering::Relaxed);
     }
-    Ok(done)
+    Ok(())
+}
+
+/// Waits for some more objects, so that the next restart meets requests however slow the machine is.
+async fn go_on(done: &AtomicU64) -> anyhow::Result<()> {
+    let wanted = done.load(Ordering::Relaxed) + 8;
+    settle::until(settle::deadline(), async || {
+        ensure!(done.load(Ordering::Relaxed) >= wanted, "the workers do not go on");
+        Ok(())
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -75,10 +92,20 @@ async fn a_rolling_restart_is_covered_by_ordinary_retries() -> anyhow::Result<()
     let mut cluster = Cluster::start_default().await?;
     cluster.s3(0).create_bucket(BUCKET).await?;
     let stop = Arc::new(AtomicBool::new(false));
+    let done = Arc::new(AtomicU64::new(0));
     let workers: Vec<_> = (0..6)
-        .map(|name| tokio::spawn(work(cluster.s3(name % 2), seed, name, Arc::clone(&stop))))
+        .map(|name| {
+            tokio::spawn(work(
+                cluster.s3(name % 2),
+                seed,
+                name,
+                Arc::clone(&stop),
+                Arc::clone(&done),
+            ))
+        })
         .collect();
     for index in 0..cluster.metads.len() {
+        go_on(&done).await?;
         cluster.metads[index]
             .stop()
             .await
@@ -87,6 +114,7 @@ async fn a_rolling_restart_is_covered_by_ordinary_retries() -> anyhow::Result<()
         cluster.wait_for_leader(0).await?;
     }
     for index in 0..cluster.agents.len() {
+        go_on(&done).await?;
         cluster.agents[index]
             .stop()
             .await
@@ -95,11 +123,9 @@ async fn a_rolling_restart_is_covered_by_ordinary_retries() -> anyhow::Result<()
         cluster.wait_for_vendors(cluster.agents.len()).await?;
     }
     stop.store(true, Ordering::Relaxed);
-    let mut done = 0;
     for worker in workers {
-        done += worker.await?.context("a request that retries did not cover")?;
+        worker.await?.context("a request that retries did not cover")?;
     }
-    println!("{done} objects written and read meanwhile");
-    ensure!(done >= 50, "the workers hardly worked: {done}");
+    println!("{done:?} objects written and read meanwhile");
     cluster.settle(0).await
 }

@@ -219,13 +219,17 @@ async fn vendors_are_owed_what_they_held_whatever_happens() -> anyhow::Result<()
     let s3 = cluster.s3(0);
     s3.create_bucket(BUCKET).await?;
     let key = |number: usize| format!("object-{number}");
-    for number in 0..OBJECTS {
-        let content = Content::new(seed, &key(number), BYTES);
-        s3.put(BUCKET, &key(number), Body::Content(content)).await?;
-        s3.check(BUCKET, &key(number), content).await?;
+    // Copies are placed at random, and every vendor is to have a long one.
+    let mut objects = 0;
+    while objects < OBJECTS || taken(&admin)?.values().any(|bytes| *bytes < 4 << 20) {
+        ensure!(objects < 20 * OBJECTS, "a vendor gets no copies");
+        let content = Content::new(seed, &key(objects), BYTES);
+        s3.put(BUCKET, &key(objects), Body::Content(content)).await?;
+        s3.check(BUCKET, &key(objects), content).await?;
+        objects += 1;
     }
     // The gateway tells of it within half a minute.
-    let stored = OBJECTS as u64 * (stored_bytes(4 << 20) + stored_bytes(17));
+    let stored = objects as u64 * (stored_bytes(4 << 20) + stored_bytes(17));
     settle::until(WITHIN, async || {
         let accounts = accounts(&admin)?;
         let written = sum(&accounts, |it| it.written_bytes);
@@ -256,8 +260,7 @@ async fn vendors_are_owed_what_they_held_whatever_happens() -> anyhow::Result<()
     cluster.wait_for_leader(0).await?;
     cluster.metads[leader].restart().await?;
 
-    // Objects go, and a vendor is emptied.
-    s3.delete(BUCKET, &key(0)).await?;
+    // A vendor is emptied, and then an object goes: it may be all that the vendor has to move.
     admin.run(&["vendor", "drain", "vendor-3"])?;
     settle::until(WITHIN, async || {
         let taken = taken(&admin)?["vendor-3"];
@@ -265,6 +268,7 @@ async fn vendors_are_owed_what_they_held_whatever_happens() -> anyhow::Result<()
         Ok(())
     })
     .await?;
+    s3.delete(BUCKET, &key(0)).await?;
     settle::until(WITHIN, async || {
         let accounts = accounts(&admin)?;
         let days: Vec<&String> = accounts

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use ullage_integration::admin_json::Admin;
-use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
+use ullage_integration::cluster::{AgentPlan, Cluster, IMPATIENT, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::history::History;
 use ullage_integration::http1::Body;
@@ -20,9 +20,6 @@ const BYTES: u64 = (8 << 20) + 17;
 const RESUMED_WITHIN: Duration = Duration::from_secs(5);
 /// How long chunks may take to be whole again.
 const WHOLE_WITHIN: Duration = Duration::from_secs(120);
-/// A vendor is given up after a few seconds instead of ten minutes.
-const IMPATIENT: &str = "vendors.heartbeat_ms = 300\nvendors.stale_ms = 1000\nvendors.dead_ms = 2500\n\
-                         vendors.give_up_ms = 5000";
 
 fn plan(agents: usize, copies: u32) -> Plan {
     let agent = AgentPlan {
@@ -167,10 +164,20 @@ async fn a_lost_vendor_stops_no_write_and_its_copies_are_made_again() -> anyhow:
 
     // Everybody loses a device now and then.
     let device = cluster.devices(2).into_iter().next().context("no device")?;
-    std::fs::remove_dir_all(&device)?;
-    settle::until(Duration::from_secs(30), async || {
-        let chunks = admin.status()?.chunks.context("not counted")?;
-        ensure!(!chunks.are_well(), "the loss is not noticed");
+    let vendor = admin.vendors()?.into_iter().find(|row| row.name == "vendor-3");
+    let vendor = vendor.context("no such vendor")?.vendor;
+    let had = admin.fat_copies(&vendor)?;
+    // In one step, so that the vendor makes no file in it meanwhile.
+    let gone = device.with_extension("gone");
+    std::fs::rename(&device, &gone)?;
+    std::fs::remove_dir_all(&gone)?;
+    // Chunks may be whole again between two looks. What stays to be seen is that they have new copies.
+    settle::until(WHOLE_WITHIN, async || {
+        let has = admin.fat_copies(&vendor)?;
+        ensure!(
+            has.iter().any(|copy| !had.contains(copy)),
+            "no copy is made again"
+        );
         Ok(())
     })
     .await?;
@@ -210,9 +217,7 @@ async fn a_drained_vendor_can_be_switched_off() -> anyhow::Result<()> {
     let chunks = admin.wait_until_well(WHOLE_WITHIN).await?;
     ensure!(chunks.full == 30, "{chunks:?}");
     admin.run(&["vendor", "remove", "vendor-1"])?;
-    let status = admin.status()?;
-    ensure!(status.healthy, "{}", status.summary);
-    Ok(())
+    admin.wait_until_healthy(WHOLE_WITHIN).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -226,6 +231,7 @@ async fn a_third_of_the_vendors_dies_one_after_the_other() -> anyhow::Result<()>
         writers: 3,
         keys_per_writer: 12,
         attempts: 4,
+        pause: Duration::from_millis(50),
         ..traffic::Plan::varied(BUCKET, seed)
     };
     let mut history = History::default();

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
-use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
+use ullage_integration::cluster::{AgentPlan, Cluster, IMPATIENT, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::daemon::ready_deadline;
 use ullage_integration::http1::Body;
@@ -89,8 +89,7 @@ async fn a_vendor_without_its_data_directory_comes_back_by_its_devices() -> anyh
 #[tokio::test(flavor = "multi_thread")]
 async fn a_vendor_that_lost_everything_comes_back_under_its_name() -> anyhow::Result<()> {
     let seed = seed::announce("a_vendor_that_lost_everything_comes_back_under_its_name");
-    let impatient = "vendors.heartbeat_ms = 300\nvendors.stale_ms = 1000\nvendors.dead_ms = 2500\nvendors.give_up_ms = 5000";
-    let mut cluster = Cluster::start(plan(3, 2, impatient)).await?;
+    let mut cluster = Cluster::start(plan(3, 2, IMPATIENT)).await?;
     let admin = cluster.admin(0);
     let stored = store(&cluster.s3(0), seed, 6).await?;
     cluster.agents[1].kill()?;
@@ -231,12 +230,17 @@ async fn vendors_told_to_end_at_once_go_one_after_the_other() -> anyhow::Result<
         .await
         .context("while one is away")?;
     let (name, admin) = (&cluster.agents[second].name, cluster.admin(0));
-    let shown = admin.run(&["vendor", "list"])?;
-    let row = shown.lines().find(|line| line.contains(name.as_str()));
-    ensure!(row.is_some_and(|row| row.contains("leaving")), "{shown}");
-    let shown = admin.run(&["status"])?;
-    let row = shown.lines().find(|line| line.starts_with("leaving"));
-    ensure!(row.is_some_and(|row| row.contains(name.as_str())), "{shown}");
+    // It says so with a heartbeat of its own, which the first has not waited for.
+    settle::until(ready_deadline(), async || {
+        let shown = admin.run(&["vendor", "list"])?;
+        let row = shown.lines().find(|line| line.contains(name.as_str()));
+        ensure!(row.is_some_and(|row| row.contains("leaving")), "{shown}");
+        let shown = admin.run(&["status"])?;
+        let row = shown.lines().find(|line| line.starts_with("leaving"));
+        ensure!(row.is_some_and(|row| row.contains(name.as_str())), "{shown}");
+        Ok(())
+    })
+    .await?;
     ensure!(!cluster.agents[second].daemon.has_exited()?, "it did not wait");
 
     cluster.agents[first].restart().await?;

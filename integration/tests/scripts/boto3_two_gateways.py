@@ -16,6 +16,7 @@ KEYS = int(keys)
 config = Config(retries={"max_attempts": 1}, max_pool_connections=32)
 one, other = (boto3.client("s3", endpoint_url=endpoint, config=config) for endpoint in endpoints)
 BUCKET = "two-gateways"
+MANY = "many-keys"  # The caller has made it, with all keys but every 25th.
 
 
 def code_of(call, **arguments):
@@ -86,23 +87,24 @@ assert back.getvalue() == large
 names = [f"many/{number:05}" for number in range(KEYS)]
 with ThreadPoolExecutor(16) as pool:
     put = lambda number: (one, other)[number % 2].put_object(
-        Bucket=BUCKET, Key=names[number], Body=str(number).encode()
+        Bucket=MANY, Key=names[number], Body=str(number).encode()
     )
-    list(pool.map(put, range(KEYS)))
+    list(pool.map(put, range(0, KEYS, 25)))
 for client in (one, other):
-    pages = client.get_paginator("list_objects_v2").paginate(Bucket=BUCKET, Prefix="many/")
+    pages = client.get_paginator("list_objects_v2").paginate(Bucket=MANY, Prefix="many/")
     assert [entry["Key"] for page in pages for entry in page["Contents"]] == names
-    folders = client.list_objects_v2(Bucket=BUCKET, Delimiter="/")
+    folders = client.list_objects_v2(Bucket=MANY, Delimiter="/")
     assert [entry["Prefix"] for entry in folders["CommonPrefixes"]] == ["many/"], folders
 for number in range(0, KEYS, 997):
-    assert body_of(one, names[number]) == str(number).encode()
+    assert one.get_object(Bucket=MANY, Key=names[number])["Body"].read() == str(number).encode()
 
 # Deleted by one, gone at the other.
 for start in range(0, KEYS, 1000):
     batch = [{"Key": key} for key in names[start : start + 1000]]
-    deleted = other.delete_objects(Bucket=BUCKET, Delete={"Objects": batch})
+    deleted = other.delete_objects(Bucket=MANY, Delete={"Objects": batch})
     assert "Errors" not in deleted, deleted["Errors"][:3]
-assert "Contents" not in one.list_objects_v2(Bucket=BUCKET, Prefix="many/")
+assert "Contents" not in one.list_objects_v2(Bucket=MANY, Prefix="many/")
+one.delete_bucket(Bucket=MANY)
 for key in ("once", "parts", "large"):
     one.delete_object(Bucket=BUCKET, Key=key)
 other.delete_bucket(Bucket=BUCKET)

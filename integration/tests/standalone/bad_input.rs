@@ -226,7 +226,8 @@ async fn callers_without_the_right_signature_are_refused() -> anyhow::Result<()>
         .find_map(|line| line.strip_prefix("x-amz-date: "))
         .unwrap_or_default()
         .to_owned();
-    let old = format!("2001{}", &stamp[4..]);
+    // A leap year, which has every day that today can be.
+    let old = format!("2000{}", &stamp[4..]);
     let answer = strict.raw(&altered(&stamp, &old)).await?.expect("an answer");
     assert_eq!(answer.status(), 403, "an old date: {}", answer.text());
     strict.assert_unchanged().await

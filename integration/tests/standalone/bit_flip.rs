@@ -1,11 +1,12 @@
 //! Bits that flip in segment files: a read succeeds from the other copy and the bad one is reported;
 //! with all copies bad it fails, and no wrong byte was sent.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use anyhow::ensure;
 use rand::seq::SliceRandom as _;
-use ullage_integration::admin_json::Admin;
+use ullage_integration::admin_json::{Admin, Id};
 use ullage_integration::content::Content;
 use ullage_integration::faults::{flip_random_bit, ruin, written_blocks};
 use ullage_integration::http1::Body;
@@ -33,12 +34,24 @@ async fn filled(standalone: &Standalone, seed: u64) -> anyhow::Result<(S3, Vec<(
     Ok((s3, objects))
 }
 
-/// The segment files of one vendor that hold anything.
+/// The segment files of one device that hold anything.
 fn written_segments(directory: &std::path::Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for path in layout::segment_files(directory) {
         if !written_blocks(&path)?.is_empty() {
             found.push(path);
+        }
+    }
+    Ok(found)
+}
+
+/// Vendor, chunk and lease of each copy that the FAT takes for good.
+fn good_copies(admin: &Admin, objects: &[(String, Content)]) -> anyhow::Result<BTreeSet<(Id, Id, Id)>> {
+    let mut found = BTreeSet::new();
+    for (key, _) in objects {
+        for chunk in admin.fat_show(BUCKET, key)?.chunks {
+            let good = chunk.copies.into_iter().filter(|copy| copy.state == "good");
+            found.extend(good.map(|copy| (copy.vendor, chunk.chunk.clone(), copy.lease)));
         }
     }
     Ok(found)
@@ -52,9 +65,11 @@ async fn one_flipped_bit_anywhere_harms_no_read() -> anyhow::Result<()> {
     let (s3, objects) = filled(&standalone, seed).await?;
     let mut random = seed::generator(seed, 1);
     // Only one vendor's files: the other copy of each chunk is elsewhere and stays whole.
-    let vendors = layout::vendor_directories(standalone.data())?;
-    let segments = written_segments(&vendors[0])?;
-    ensure!(!segments.is_empty(), "the first vendor has no data");
+    let mut segments = Vec::new();
+    for device in Admin::of(&standalone)?.fullest_vendor()?.devices {
+        segments.extend(written_segments(device.path.as_ref())?);
+    }
+    ensure!(!segments.is_empty(), "the vendor has no data");
     for round in 0..rounds {
         let index = usize::try_from(round)? % segments.len();
         let offset = flip_random_bit(&segments[index], &mut random)?;
@@ -85,6 +100,7 @@ async fn a_ruined_vendor_is_read_around_and_its_copies_are_reported() -> anyhow:
     let mut random = seed::generator(seed, 2);
     let vendors = admin.vendors()?;
     let ruined = vendors.first().expect("a vendor");
+    let stored = good_copies(&admin, &objects)?;
     for device in &ruined.devices {
         for segment in layout::segment_files(device.path.as_ref()) {
             ruin(&segment, &mut random)?;
@@ -97,21 +113,15 @@ async fn a_ruined_vendor_is_read_around_and_its_copies_are_reported() -> anyhow:
     loop {
         let s3 = standalone.s3()?;
         objects.shuffle(&mut random);
-        // Reports are on their way for a moment after the read.
+        for (key, content) in &objects {
+            s3.check(BUCKET, key, *content).await?;
+        }
+        // Reports are on their way for a moment after the read. A copy that was reported may have been replaced already.
         let reported = settle::until(std::time::Duration::from_secs(3), async || {
             let mut reported = 0;
-            for (key, content) in &objects {
-                s3.check(BUCKET, key, *content).await?;
-                for chunk in admin.fat_show(BUCKET, key)?.chunks {
-                    for copy in &chunk.copies {
-                        let is_bad = copy.state != "good";
-                        ensure!(
-                            !is_bad || copy.vendor == ruined.vendor,
-                            "{key}: {copy:?} is whole"
-                        );
-                        reported += usize::from(is_bad);
-                    }
-                }
+            for copy in stored.difference(&good_copies(&admin, &objects)?) {
+                assert_eq!(copy.0, ruined.vendor, "{copy:?} is whole");
+                reported += 1;
             }
             ensure!(
                 reported >= REPORTED,

@@ -1,6 +1,7 @@
 //! `ullage admin doctor`: content with a store that is well, in words about each fault, and nothing of it stays.
 
 use std::fs::Permissions;
+use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -11,11 +12,13 @@ use base64::prelude::BASE64_STANDARD;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc;
 use ullage_integration::admin_json::Admin;
 use ullage_integration::clients::skip;
 use ullage_integration::daemon::{output_within, ready_deadline, ullage};
 use ullage_integration::faults::{clock_off_by, wrong_clock};
-use ullage_integration::settle;
 use ullage_integration::standalone::{Options, Standalone};
 
 /// `ullage admin doctor` of a store, with the store's keys.
@@ -253,19 +256,47 @@ async fn under_tls_it_says_what_of_the_certificate_is_wrong() -> anyhow::Result<
     Ok(())
 }
 
+/// Passes requests on to S3 at `to`, but for those that read a trial's large object back: of these it tells `held`, and
+/// the trial gets no further.
+async fn hold_trials(listener: TcpListener, to: SocketAddr, held: mpsc::Sender<()>) -> anyhow::Result<()> {
+    loop {
+        let (mut from_client, mut to_client) = listener.accept().await?.0.into_split();
+        let (mut from_store, mut to_store) = TcpStream::connect(to).await?.into_split();
+        let held = held.clone();
+        tokio::spawn(async move { tokio::io::copy(&mut from_store, &mut to_client).await });
+        tokio::spawn(async move {
+            let mut bytes = Vec::with_capacity(64 << 10);
+            while from_client.read_buf(&mut bytes).await? > 0 {
+                if bytes.starts_with(b"GET ") && String::from_utf8_lossy(&bytes).contains("/large") {
+                    held.send(()).await?;
+                } else {
+                    to_store.write_all(&bytes).await?;
+                }
+                bytes.clear();
+            }
+            anyhow::Ok(())
+        });
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_stays_of_a_trial_that_was_cut_off() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let mut store = Standalone::start_default().await?;
+    let listener = TcpListener::bind((store.s3_address().ip(), 0)).await?;
+    let between = format!("http://{}", listener.local_addr()?);
+    let (held, mut is_held) = mpsc::channel(1);
+    tokio::spawn(hold_trials(listener, store.s3_address(), held));
     // Interrupted in the middle, it cleans up first; killed, it cannot.
     for (signal, left) in [(Signal::INT, 0), (Signal::TERM, 0), (Signal::KILL, 1)] {
-        let mut command = doctor(&store, &[])?;
+        let mut command = doctor(&store, &["--s3", &between])?;
         let child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
-        settle::until(ready_deadline(), async || {
-            ensure!(!buckets(&store)?.is_empty(), "no bucket yet");
-            Ok(())
-        })
-        .await?;
+        let reached = tokio::time::timeout(ready_deadline(), is_held.recv()).await;
+        ensure!(
+            reached == Ok(Some(())),
+            "the trial does not come to its large object"
+        );
+        ensure!(buckets(&store)?.len() == 1, "the trial has no bucket");
         kill_process(Pid::from_raw(child.id().try_into()?).context("a pid")?, signal)?;
         let output = child.wait_with_output()?;
         ensure!(!output.status.success(), "{signal:?}: it was done already");

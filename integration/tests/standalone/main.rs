@@ -2,6 +2,14 @@
 //!
 //! All of them are one binary: a binary for each would link the same crates again and again.
 
+/// Tests start in the order of their names. These take long, and would otherwise run alone at the end.
+#[path = "."]
+mod ahead {
+    mod main_job;
+    mod released_data;
+    mod slow_reader;
+}
+
 mod apply;
 mod backup_to_s3;
 mod bad_input;
@@ -16,13 +24,10 @@ mod doctor;
 mod durability_strace;
 mod full_store;
 mod keygen;
-mod main_job;
 mod many_chunks;
 mod memory;
 mod package;
 mod placement;
 mod put_get;
-mod released_data;
 mod secrecy;
 mod service_config;
-mod slow_reader;

@@ -14,7 +14,9 @@ use ullage_integration::standalone::Standalone;
 use ullage_integration::trees::assert_same_trees;
 
 /// Folders of the repository that are no sources.
-const NO_SOURCES: [&str; 3] = ["target", ".git", "ullage-data"];
+const NO_SOURCES: [&str; 4] = ["target", ".cargo", ".git", "ullage-data"];
+/// Files that are taken of them: more than a page of a listing, and no more as the repository grows.
+const FILES: usize = 1050;
 
 /// Copies the repository's sources, so that somebody who edits them meanwhile does not fail the test.
 fn copy_sources(to: &Path) -> anyhow::Result<usize> {
@@ -30,6 +32,8 @@ fn copy_sources(to: &Path) -> anyhow::Result<usize> {
     }
     // Links to folders would bring these twice.
     files.retain(|file| file.is_file());
+    files.sort_by_cached_key(|file| (file.components().count(), file.clone()));
+    files.truncate(FILES);
     for file in &files {
         let copy = to.join(file.strip_prefix(root).context("below the root")?);
         std::fs::create_dir_all(copy.parent().context("a file has a directory")?)

@@ -62,15 +62,6 @@ async fn measure_puts_during(
     Ok(latencies.quantile(0.9))
 }
 
-/// How fast PUTs are while nothing is released.
-async fn calm_puts(s3: &S3, name: &'static str, seed: u64) -> anyhow::Result<Duration> {
-    measure_puts_during(s3, name, seed, async {
-        tokio::time::sleep(Duration::from_secs(3)).await;
-        Ok(())
-    })
-    .await
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn deleting_an_object_of_many_chunks_is_quick_and_disturbs_nobody() -> anyhow::Result<()> {
     let seed = seed::announce("deleting_an_object_of_many_chunks_is_quick_and_disturbs_nobody");
@@ -93,7 +84,10 @@ async fn deleting_an_object_of_many_chunks_is_quick_and_disturbs_nobody() -> any
     s3.put_multipart(BUCKET, "large", content, 100 * MIB).await?;
     assert_eq!(admin.fat_show(BUCKET, "large")?.chunks.len() as u64, chunks);
 
-    let before_it = calm_puts(&s3, "before", seed).await?;
+    // What else the machine does comes and goes, so the measure is a store that releases nothing, in the same seconds.
+    let other = Standalone::start(Options::single()).await?;
+    other.s3()?.create_bucket(BUCKET).await?;
+    let (stop, calm) = steady_puts(&other.s3()?, "calm", seed);
     let during = measure_puts_during(&s3, "during", seed, async {
         let begun = Instant::now();
         s3.delete(BUCKET, "large").await?;
@@ -113,10 +107,8 @@ async fn deleting_an_object_of_many_chunks_is_quick_and_disturbs_nobody() -> any
         .await
     })
     .await?;
-    // Others on the machine may have begun meanwhile: the slower of two calm times counts, but not for more than
-    // twice the first: what the release itself leaves behind must not excuse it.
-    let after_it = calm_puts(&s3, "after", seed).await?;
-    let calm = before_it.max(after_it.min(2 * before_it));
+    stop.store(true, Ordering::Relaxed);
+    let calm = calm.await??.quantile(0.9);
     println!("90 % of PUTs within {calm:?} when calm, {during:?} during the release");
     // Below 100 ms nobody is disturbed, whatever the ratio: others on the machine move a fast figure.
     assert!(during <= calm * SLOWDOWN || during < Duration::from_millis(100));

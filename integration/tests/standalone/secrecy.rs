@@ -10,7 +10,7 @@ use ullage_integration::admin_json::Admin;
 use ullage_integration::daemon::{binary, ready_deadline};
 use ullage_integration::http1::Body;
 use ullage_integration::layout;
-use ullage_integration::process::visit_files;
+use ullage_integration::process::{read_sparse, visit_files};
 use ullage_integration::s3::{Request, S3};
 use ullage_integration::seed;
 use ullage_integration::sign::Credentials;
@@ -30,10 +30,14 @@ fn marker(random: &mut rand::rngs::StdRng) -> String {
 fn files_with(directory: &Path, word: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     visit_files(directory, &mut |path| {
-        let bytes = std::fs::read(path).unwrap_or_default();
-        if path.to_string_lossy().contains(word)
-            || bytes.windows(word.len()).any(|window| window == word.as_bytes())
-        {
+        let parts = read_sparse(path).unwrap_or_default();
+        let has_it = |(_, bytes): &(u64, Vec<u8>)| {
+            let word = word.as_bytes();
+            bytes
+                .windows(word.len())
+                .any(|window| window[0] == word[0] && window == word)
+        };
+        if path.to_string_lossy().contains(word) || parts.iter().any(has_it) {
             found.push(path.to_owned());
         }
     });

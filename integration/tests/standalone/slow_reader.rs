@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ullage_integration::admin_json::{Admin, DEFAULT_CLASS};
 use ullage_integration::content::Content;
 use ullage_integration::http1::{Body, Connection, Head};
 use ullage_integration::s3::{Request, S3};
@@ -71,13 +72,15 @@ impl SlowReader {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slow_get_survives_delete_and_overwrite() -> anyhow::Result<()> {
     let seed = seed::announce("a_slow_get_survives_delete_and_overwrite");
-    let length = seed::number_from_env("ULLAGE_TEST_LARGE_MIB", 1024) << 20;
+    // As many chunks as the large file has, so several pages of their places, in a quarter of the bytes.
+    let length = (seed::number_from_env("ULLAGE_TEST_LARGE_MIB", 1024) << 20) / 4;
     let standalone = Standalone::start_default().await?;
+    Admin::of(&standalone)?.run(&["class", "set", DEFAULT_CLASS, "--copies", "2", "--chunk", "1MiB"])?;
     let s3 = standalone.s3()?;
     s3.create_bucket(BUCKET).await?;
     let old = Content::new(seed, "old", length);
     for key in ["deleted", "overwritten"] {
-        s3.put_multipart(BUCKET, key, old, 64 << 20).await?;
+        s3.put_multipart(BUCKET, key, old, 16 << 20).await?;
     }
     let mut of_deleted = SlowReader::start(&s3, "deleted", old).await?;
     let mut of_overwritten = SlowReader::start(&s3, "overwritten", old).await?;
