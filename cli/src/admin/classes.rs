@@ -126,12 +126,15 @@ fn unknown_device_class(rule: &ClassRule, vendors: &[Value]) -> Option<String> {
     ))
 }
 
-/// A class as tables show it: shares as people write them.
+/// A class as tables show it: shares and sizes as people write them.
 pub(super) fn shown(class: &Value) -> Value {
     let mut class = class.clone();
     let share = class["min_availability"].as_f64();
     if let Some(parts) = share.and_then(|share| units::parse_share(&share.to_string()).ok()) {
         class["min_availability"] = json!(units::percent(parts));
+    }
+    if let Some(bytes) = class["chunk_bytes"].as_u64() {
+        class["chunk_bytes"] = json!(units::in_words(bytes));
     }
     class
 }

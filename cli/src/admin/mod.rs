@@ -88,6 +88,9 @@ pub struct Options {
     /// Print sizes and durations in tables as plain numbers, not rounded to units.
     #[arg(long, global = true, display_order = COMMON)]
     exact: bool,
+    /// Round sizes and durations to units in a pipe or a file too, as on a terminal.
+    #[arg(long, global = true, conflicts_with = "exact", display_order = COMMON)]
+    human: bool,
     #[command(subcommand)]
     command: Option<Command>,
 }

@@ -99,14 +99,6 @@ impl Table {
         facts_of(name, value, &mut self.rows);
     }
 
-    /// Keeps the exact number beside the rounded one in the column `head`.
-    pub fn with_exact(mut self, head: &str) -> Self {
-        let column = self.heads.iter().position(|cell| cell.exact == head);
-        let cells = self.rows.iter_mut().filter_map(|row| row.get_mut(column?));
-        cells.for_each(Cell::keep_exact);
-        self
-    }
-
     /// `fat show`: a row per copy of each chunk.
     pub fn object(value: &Value) -> Self {
         let heads = [

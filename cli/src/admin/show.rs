@@ -4,11 +4,12 @@ use super::client::Client;
 use super::members::{self, InviteCommand};
 use super::print::{self, Numbers, list};
 use super::settlement::{self, Settlement};
-use super::{Command, FatCommand, KeyCommand, Options, UserCommand};
+use super::{Command, FatCommand, KeyCommand, Options, UserCommand, VendorCommand};
 use super::{apply, backup, checkout, doctor, encryption, reserve, status, tables, upgrade, what_if, why};
 use crate::escape;
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::io::IsTerminal as _;
 use std::time::Duration;
 
 /// How long a table waits for names to stand beside its numbers.
@@ -16,11 +17,7 @@ const NAMES_WITHIN: Duration = Duration::from_secs(5);
 
 /// Shows what a command was answered, and fails if the answer is bad news.
 pub(super) fn show(options: &Options, command: &Command, answer: &Value) -> anyhow::Result<()> {
-    let numbers = if options.exact {
-        Numbers::Exact
-    } else {
-        Numbers::InUnits
-    };
+    let numbers = numbers(options, command);
     match command {
         // Written as it came.
         Command::Fat(FatCommand::Proof(_)) => {}
@@ -44,6 +41,22 @@ pub(super) fn show(options: &Options, command: &Command, answer: &Value) -> anyh
         Command::Doctor(_) => doctor::outcome(answer),
         Command::Checkout(_) | Command::Release(_) => checkout::outcome(answer),
         _ => Ok(()),
+    }
+}
+
+/// Units are for terminals: scripts cut plain numbers out of the columns, but for those of four tables that have none.
+fn numbers(options: &Options, command: &Command) -> Numbers {
+    let always_in_units = matches!(
+        command,
+        Command::Vendor(VendorCommand::List { .. })
+            | Command::Reserve(_)
+            | Command::Settlement(_)
+            | Command::Fat(FatCommand::WhatIf(_))
+    );
+    if !options.exact && (options.human || always_in_units || std::io::stdout().is_terminal()) {
+        Numbers::InUnits
+    } else {
+        Numbers::Exact
     }
 }
 

@@ -180,9 +180,7 @@ pub(super) fn table(command: &Command, answer: &Value) -> Table {
                 ("QUOTA BYTES", "/quota_bytes"),
                 ("QUOTA OBJECTS", "/quota_objects"),
             ],
-        )
-        .with_exact("BYTES")
-        .with_exact("QUOTA BYTES"),
+        ),
         Command::Account(command) => accounts::table(command, answer),
         Command::User(UserCommand::List) => Table::rows(
             answer,

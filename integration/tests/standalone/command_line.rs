@@ -172,9 +172,22 @@ async fn no_field_goes_from_json_or_from_status() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn tables_have_units_and_take_any_name() -> anyhow::Result<()> {
     let store = filled().await?;
-    check(&mut at(&store, "fat list")?, 0, &[" 1.0 MiB "])?;
-    check(&mut at(&store, "fat list --exact")?, 0, &[" 1048576 "])?;
-    check(&mut at(&store, "bucket list")?, 0, &[" 1048576 (1.0 MiB) "])?;
+    for words in ["fat list", "bucket list"] {
+        let piped = check(&mut at(&store, words)?, 0, &[" 1048576 "])?;
+        ensure!(!piped.contains("MiB"), "{piped}");
+        check(at(&store, words)?.arg("--human"), 0, &[" 1.0 MiB "])?;
+    }
+    for (flag, size) in [("", " 1.0 MiB "), ("--exact", " 1048576 ")] {
+        let line = format!("\"$PROGRAM\" admin --data \"$DATA\" fat list {flag}");
+        let mut terminal = apart(&[], "script".as_ref());
+        terminal.args(["--quiet", "--command", &line, "/dev/null"]);
+        terminal
+            .env("SHELL", "/bin/sh")
+            .env("PROGRAM", binary()?)
+            .env("DATA", store.data());
+        let shown = String::from_utf8(output_within(&mut terminal, 4 * ready_deadline())?.stdout)?;
+        ensure!(shown.contains(size), "{shown}");
+    }
     // Names are left out when the store is slow to tell them.
     settle::until(ready_deadline(), async || {
         check(&mut at(&store, "key list")?, 0, &[" ann\n"])
