@@ -62,8 +62,16 @@ async fn receipts(client: &Client, target: &str, token: &str) -> Answer {
 }
 
 /// The receipts once they say what is waited for.
-async fn receipts_when(client: &Client, target: &str, token: &str, is_it: impl Fn(&Value) -> bool) -> Value {
+async fn receipts_when(
+    gateway: &Gateway,
+    target: &str,
+    token: &str,
+    is_it: impl Fn(&Value) -> bool,
+) -> Value {
+    let client = &gateway.client();
     for _ in 0..400 {
+        // Copies are erased once the gateway has told that it reads them no more: by itself, only every ten seconds.
+        gateway.store.refresh().await.unwrap();
         let document = receipts(client, target, token).await.expect(200).json();
         if is_it(&document) {
             return document;
@@ -102,7 +110,7 @@ async fn what_has_arrived_is_released_and_the_vendors_sign_for_it() {
         assert_eq!(done.element("SizeThatStays").as_deref(), Some("0"));
         let gone = client.send("GET", "/cellar/a%20cask", &[], b"").await;
         gone.expect_error(404, "NoSuchKey");
-        let document = receipts_when(&client, "/cellar/a%20cask", &token, is_done).await;
+        let document = receipts_when(&gateway, "/cellar/a%20cask", &token, is_done).await;
         // Four chunks of two copies each.
         assert_eq!(
             (sum(&document, "copies"), sum(&document, "signed")),
@@ -360,7 +368,7 @@ async fn bytes_that_a_copy_needs_stay_and_are_said_to() {
     let md5 = digest(ChecksumAlgorithm::Md5, &bytes);
     let done = release(&client, "/cellar/key", &token, &md5).await.expect(200);
     assert_eq!(done.element("SizeThatStays"), Some(bytes.len().to_string()));
-    let document = receipts_when(&client, "/cellar/key", &token, is_done).await;
+    let document = receipts_when(&gateway, "/cellar/key", &token, is_done).await;
     assert_eq!(document["vendors"], json!([]), "{document}");
     let copy = client.send("GET", "/cellar/copy", &[], b"").await.expect(200);
     assert!(copy.body == bytes);
@@ -372,7 +380,7 @@ async fn bytes_that_a_copy_needs_stay_and_are_said_to() {
     release(&client, "/cellar/copy", &self::token(&got), &md5)
         .await
         .expect(200);
-    let document = receipts_when(&client, "/cellar/copy", &self::token(&got), is_done).await;
+    let document = receipts_when(&gateway, "/cellar/copy", &self::token(&got), is_done).await;
     assert_eq!(sum(&document, "signed"), 4, "{document}");
 }
 
@@ -414,7 +422,7 @@ async fn an_object_of_parts_is_read_once_more_for_its_digest() {
         reads,
         "what the store offers by costs no reading"
     );
-    let document = receipts_when(&client, "/cellar/key", &token(&got), is_done).await;
+    let document = receipts_when(&gateway, "/cellar/key", &token(&got), is_done).await;
     assert_eq!(sum(&document, "signed"), 22, "{document}");
 }
 
@@ -442,7 +450,7 @@ async fn a_vendor_that_is_away_signs_later_and_one_that_lies_is_found_out() {
                 .iter()
                 .all(|it| (it["waiting"] == 0) == (it["vendor"] != away.0))
     };
-    let document = receipts_when(&client, "/cellar/key", &token, waits_for_one).await;
+    let document = receipts_when(&gateway, "/cellar/key", &token, waits_for_one).await;
     assert_eq!(document["state"], "erasing");
     assert_eq!(of(&document, away).unwrap()["asked_again"], Value::Null);
     assert_eq!(
@@ -451,7 +459,7 @@ async fn a_vendor_that_is_away_signs_later_and_one_that_lies_is_found_out() {
         "{document}"
     );
     gateway.agents.set_erasing(away, Erasing::Honest);
-    let document = receipts_when(&client, "/cellar/key", &token, is_done).await;
+    let document = receipts_when(&gateway, "/cellar/key", &token, is_done).await;
     assert_eq!(of(&document, away).unwrap()["asked_again"], "gone", "{document}");
     assert_eq!(sum(&document, "copies"), 16);
     let metrics = gateway.admin_client().unsigned("GET", "/metrics").await;
