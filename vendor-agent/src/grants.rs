@@ -17,7 +17,7 @@ use ullage_model::wire::chunk::{ChunkRefusal, GRANT_CONTEXT, Grant, GrantBody, P
 const VERIFIED_MAX: usize = 4096;
 /// How far cluster time is extrapolated past the last reply, in ms (design: agents stand still after it).
 const EXTRAPOLATED_MS: u64 = 10_000;
-/// How long a read waits to hear of the issuer of its grant: less than the 5 s that a gateway waits for a vendor at least.
+/// How long a request waits to hear of the issuer of its grant: less than the 5 s that a gateway waits for a vendor at least.
 const ISSUER_WAIT: Duration = Duration::from_secs(3);
 
 /// Cluster time as this agent knows it.

@@ -147,6 +147,9 @@ impl Agent {
 
     /// Checks header and grant and takes name, room and memory.
     async fn admit(self: &Arc<Self>, header: ChunkHeader) -> Result<Admitted, ChunkRefusal> {
+        if let Some(hop) = header.route.first().filter(|_| self.is_ready()) {
+            self.grants.wait_for_issuer(&hop.grant.issuer, &self.report).await;
+        }
         let context = self.grant_context(header.owner)?;
         let bad = |reason: &str| ChunkRefusal::Header(reason.to_owned());
         let hop = header.route.first().ok_or_else(|| bad("its route is empty"))?;
