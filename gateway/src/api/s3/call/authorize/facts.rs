@@ -231,7 +231,11 @@ impl Facts for Case<'_> {
             ConditionKey::MetadataDirective => self.acting("x-amz-metadata-directive"),
             ConditionKey::LocationConstraint => Fact::of(details.location.as_deref()),
             ConditionKey::ObjectOwnership => self.acting(OWNERSHIP_HEADER),
-            ConditionKey::RequestTag(name) if self.need.key.is_none() => tag(&details.tags, name),
+            ConditionKey::RequestTag(name)
+                if self.need.key.is_none() && self.need.action != Action::UntagResource =>
+            {
+                tag(&details.tags, name)
+            }
             ConditionKey::TagKeys if self.need.key.is_none() => tag_keys(&details.tags),
             ConditionKey::ExistingObjectTag(name) => self.existing_tag(name),
             ConditionKey::IfMatch => self.condition("if-match"),
