@@ -63,8 +63,8 @@ async fn measure_puts_during(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn deleting_an_object_of_many_chunks_is_quick_and_disturbs_nobody() -> anyhow::Result<()> {
-    let seed = seed::announce("deleting_an_object_of_many_chunks_is_quick_and_disturbs_nobody");
+async fn deleting_an_object_of_many_chunks_is_quick_and_blocks_no_writes() -> anyhow::Result<()> {
+    let seed = seed::announce("deleting_an_object_of_many_chunks_is_quick_and_blocks_no_writes");
     // 10,000 before a release; fewer show the same in less time.
     let chunks = seed::number_from_env("ULLAGE_TEST_CHUNKS", 1_000);
     let standalone = Standalone::start(Options::single()).await?;
