@@ -182,8 +182,8 @@ fn for_root(status: &Value) -> Vec<(&'static str, &'static str)> {
         (true, "bucket list", "what is stored"),
         (
             status["last_backup"].is_null(),
-            "backup .",
-            "the metadata have no backup yet",
+            "backup DIR",
+            "the metadata have no backup yet: keep one on another disk",
         ),
     ];
     steps

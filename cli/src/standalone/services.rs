@@ -86,10 +86,14 @@ impl Services {
         let opened = open_agents(layout, &metad, &agents, &memory, &registry).await?;
         agents.set(opened);
         for agent in agents.all().iter() {
-            let (agent, stop) = (Arc::clone(agent), stop_agents.subscribe());
-            tasks.spawn(async move { agent.run(stop).await.context("a vendor agent ended") });
+            let (running, stop) = (Arc::clone(agent), stop_agents.subscribe());
+            tasks.spawn(async move { running.run(stop).await.context("a vendor agent ended") });
+            // They register one after the other, so that v2 is vendor 2.
+            wait_until(&mut tasks, || Ok(agent.vendor().is_some())).await?;
         }
-        wait_until_ready(&metad, &agents, &mut tasks).await?;
+        let all_ready =
+            || Ok(!metad.awaits_first_level()? && agents.all().iter().all(|agent| agent.is_ready()));
+        wait_until(&mut tasks, all_ready).await?;
 
         let store = start_store(settings, kek, &metad, &agents, &registry).await?;
         let (readiness, stop_server) = (Readiness::default(), CancellationToken::new());
@@ -283,13 +287,12 @@ fn random_seed() -> [u8; 32] {
 }
 
 /// Waits for the vendors, and in a new store for its format level: the very first request may need that.
-async fn wait_until_ready(
-    metad: &Metad,
-    agents: &DirectAgents,
+async fn wait_until(
     tasks: &mut JoinSet<anyhow::Result<()>>,
+    is_done: impl Fn() -> anyhow::Result<bool>,
 ) -> anyhow::Result<()> {
     let deadline = Instant::now() + AGENTS_READY_WITHIN;
-    while metad.awaits_first_level()? || !agents.all().iter().all(|agent| agent.is_ready()) {
+    while !is_done()? {
         if let Some(ended) = tasks.try_join_next() {
             ended.context("a vendor agent panicked")??;
             bail!("a vendor agent ended while it started");

@@ -248,6 +248,15 @@ async fn errors_and_warnings_say_the_next_step() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_new_stores_vendors_have_the_numbers_in_their_names() -> anyhow::Result<()> {
+    let vendors = json(&Standalone::start_default().await?, "vendor list")?;
+    for at in 0..3 {
+        assert_eq!(vendors[at]["name"], format!("v{}", vendors[at]["vendor"]));
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_drain_is_waited_for() -> anyhow::Result<()> {
     let store = filled().await?;
     let vendor = json(&store, "fat show cellar/large")?["chunks"][0]["copies"][0]["vendor"].take();
