@@ -9,6 +9,7 @@ const TIME_UNITS = [
 ] as const;
 const COUNT = new Intl.NumberFormat("en");
 const DATE = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "short" });
+const DATE_WITH_SECONDS = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "medium" });
 
 /** "1.5 GiB". */
 export function formatBytes(bytes: number | string): string {
@@ -46,15 +47,17 @@ export function formatDuration(ms: number): string {
 }
 
 /** A time (Unix milliseconds, or ISO 8601) in the user's zone and notation. */
-export function formatDate(time: number | string | Date): string {
+export function formatDate(time: number | string | Date, { seconds = false } = {}): string {
   const date = new Date(time);
-  return Number.isNaN(date.getTime()) ? "–" : DATE.format(date);
+  return Number.isNaN(date.getTime()) ? "–" : (seconds ? DATE_WITH_SECONDS : DATE).format(date);
 }
 
-/** Bytes of "1.5 GiB", "2G" (powers of 1024) or "500MB" (of 1000), as on the command line. Throws on other text. */
+/** Bytes of "1.5 GiB", "2G" (powers of 1024) or "500MB" (of 1000), as on the command line. Throws on other text, and if the unit is missing. */
 export function parseBytes(text: string): number {
   const match = /^(\d+(?:\.\d+)?|\.\d+)\s*(?:([kmgtp])(ib?|b)?|b|bytes?)?$/.exec(text.trim().toLowerCase());
   if (!match) throw new Error(`“${text}” is not a size. Write it like 500 MiB or 1.5 TB.`);
+  if (/\d$/.test(match[0]) && Number(match[1]) > 0)
+    throw new Error(`“${match[1]}” needs a unit, like ${match[1]} MiB or ${match[1]} GiB.`);
   const power = match[2] ? "kmgtp".indexOf(match[2]) + 1 : 0;
   const bytes = Math.round(Number(match[1]) * (match[3] === "b" ? 1000 : 1024) ** power);
   if (!Number.isSafeInteger(bytes)) throw new Error(`“${text}” is too large: sizes are below 8 PiB.`);

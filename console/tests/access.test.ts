@@ -23,8 +23,7 @@ const store = await startStore();
 after(store.stop);
 await s3(store, "PUT", "/cellar");
 
-const template = (title: string) =>
-  templates({}).get(title)?.replaceAll("BUCKET", "cellar") ?? assert.fail(title);
+const template = (title: string) => templates({ name: "cellar" }).get(title) ?? assert.fail(title);
 const answers = (user: Target, method: string, path: string, status: number) =>
   eventually(async () => assert.equal((await tryS3(user, method, path)).status, status));
 
@@ -71,8 +70,15 @@ test("a user with a hostile name is shown as text, given rights and deleted", as
 
     await press(page, "Change access");
     await fill(page, { "Base access": { label: "Custom policy" }, Template: { label: "Read one bucket" } });
-    await see(page, "Replace BUCKET");
+    const document = page.getByLabel("Policy document");
+    const unnamed = await document.inputValue();
+    await page.locator("dialog form:invalid").waitFor();
+    await page.getByLabel("Bucket", { exact: true }).pressSequentially(" s3://cellar/");
+    assert.equal(await document.inputValue(), template("Read one bucket"));
     await checkLooks(page, "policy-editor");
+    await document.fill(unnamed);
+    await see(page, "Replace BUCKET");
+    await page.locator("dialog textarea:invalid").waitFor();
     const policy = template("Only upload to one bucket");
     await fill(page, { "Policy document": policy.replace('"Effect"', '"Effect": "Deny", "Effect"') });
     await refused(page, "Save", "Effect");

@@ -41,10 +41,23 @@ test("versioning, object lock and quota are set, and an unfinished upload is abo
     assert.deepEqual(texts(await s3(store, "GET", "/vault?object-lock"), "DefaultRetention"), [
       "<Mode>GOVERNANCE</Mode><Years>2</Years>",
     ]);
+    await see(page, "locked for 2 years");
+    await press(page, "Edit object lock");
+    await configure(
+      store,
+      "/vault?object-lock",
+      (await s3(store, "GET", "/vault?object-lock")).replace("<Years>2", "<Years>3"),
+    );
+    await attempt(page, "Save");
+    await see(page, "Somebody has changed object lock");
+    await complete(page, "Cancel");
+    await see(page, "locked for 3 years");
 
     await press(page, "Edit quota");
     await attempt(page, "Save", { "Size limit": "plenty" });
     await see(page, "is not a size");
+    await attempt(page, "Save", { "Size limit": "210" });
+    await see(page, "needs a unit");
     await complete(page, "Save", { "Size limit": "210 MB" });
     await see(page, "of 200 MiB");
     await press(page, "Edit quota");

@@ -79,11 +79,16 @@ test("a user who may see one folder opens it by name, and is told what is not al
       await complete(page, "Open", { "Bucket or folder": " s3://homes/ann" });
       await page.getByLabel("Select letter").check();
       await press(page, "Delete");
-      await attempt(page, "Delete for good");
+      await see(page, "It is not known whether this can be undone");
+      await attempt(page, "Delete");
       await see(page, "0 objects deleted, 1 refused");
       await complete(page, "Done");
       await follow(page, "homes");
       await see(page, "Not allowed");
+      await follow(page, "Settings");
+      await see(page, /You may not see these settings: ([^,]+, ){5}Versioning/);
+      assert.deepEqual(await page.locator("main h2").allTextContents(), ["Empty or delete"]);
+      await checkLooks(page, "settings-refused");
     },
   );
 });
@@ -127,6 +132,7 @@ test("a folder is paged and searched, and its deletion can be stopped and finish
     await press(page, "Delete");
     await complete(page, "Delete for good", { "to confirm": "delete" });
     await lists(page, ["apple/", "app.txt"]);
+    await page.locator("main:focus").waitFor();
     assert.deepEqual(await keysOf(store, "logs"), ["app.txt", "apple/kept"]);
   });
 });

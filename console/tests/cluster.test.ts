@@ -73,6 +73,7 @@ test("the overview shows health, room, nodes and the traffic of the load", () =>
         .getByRole("figure", { name })
         .getByText(/Peak .*[1-9]/)
         .waitFor();
+    await page.getByText(`--keep 14 --endpoint ${new URL(page.url()).origin}`).waitFor();
     await checkLooks(page, "overview");
   }));
 
@@ -94,6 +95,12 @@ test("an object lights up the vendors that the FAT names, and all names stay tex
       .first()
       .waitFor();
     assert.equal(await page.locator("main :is(img, script)").count(), 0);
+    await page.setViewportSize({ width: 390, height: 900 });
+    await eventually(async () => {
+      const title = await heading(page, `cellar / ${KEY}`).boundingBox();
+      const close = await page.getByRole("button", { name: "Stop showing this object" }).boundingBox();
+      assert.ok(title && close && close.y < title.y + title.height, "the button is beside the title");
+    });
     await checkLooks(page, "map");
 
     await page.getByRole("slider", { name: "Chunk" }).press("End");

@@ -7,6 +7,7 @@ import { decode, guessEncoding } from "../src/buckets/object/encoding";
 import {
   attempt,
   complete,
+  configure,
   download,
   keysOf,
   lists,
@@ -182,7 +183,12 @@ test("a version is shown, downloaded, shared, deleted, and restored after its ob
 
 test("a version above 5 GiB is restored in its class", async () => {
   await makeColdClass(store);
-  await makeBucket(store, "huge", [], { versioned: true });
+  await makeBucket(store, "huge", ["disk"]);
+  await configure(
+    store,
+    "/huge?versioning",
+    "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>",
+  );
   const headers = { "x-amz-storage-class": "COLD" };
   await s3(store, "PUT", "/huge/disk", { body: Buffer.alloc(6 * MIB), headers });
   // Ten copies of itself by reference, three times over.
@@ -199,6 +205,7 @@ test("a version above 5 GiB is restored in its class", async () => {
   }
   await s3(store, "DELETE", "/huge/disk");
   await visit(store, "#/buckets/huge/object?key=disk", async (page) => {
+    await see(page.getByRole("row", { name: "null (stored without versioning)" }), /\d:\d\d:\d\d/);
     await press(page.getByRole("row", { name: "5.9 GiB" }), "Restore");
     await complete(page, "Restore");
     const restored = (await tryS3(store, "HEAD", "/huge/disk")).headers;

@@ -81,3 +81,16 @@ test("the overview keeps no verdict while the gateway neither answers nor refuse
     },
     { signIn: false },
   ));
+
+test("a read that is answered 503 is repeated, but not for ever", () =>
+  visit(store, "#/buckets", async (page) => {
+    let refusals = 5;
+    await page.route("**/v1/classes", (route) =>
+      refusals-- > 0 ? route.fulfill({ status: 503 }) : route.continue(),
+    );
+    await go(page, "#/classes");
+    await see(page, "status 503");
+    assert.equal(refusals, 1);
+    await press(page, "Try again");
+    await see(page.getByRole("table"), "STANDARD");
+  }));

@@ -4,6 +4,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { errorOf, parseJson } from "../src/api/http";
 import { escapeXml, parseXml, textOf } from "../src/api/xml";
+import { contentTypeOf } from "../src/buckets/upload/content-type";
+import { withEndpoint } from "../src/cluster/command";
 import { exactBytes, formatBytes, formatDuration, parseBytes } from "../src/format";
 import { checkPolicy } from "../src/policy/check";
 import { templates } from "../src/policy/templates";
@@ -35,9 +37,9 @@ test("errors are read from each API, and a proxy's page is not shown", () => {
 test("units are written for people, and read as on the command line", () => {
   assert.deepEqual([0, 1023, 1536, 2 ** 20 - 1].map(formatBytes), ["0 B", "1023 B", "1.5 KiB", "1 MiB"]);
   assert.deepEqual([0.44, 59_999, 3_900_000].map(formatDuration), ["0.4 ms", "59 s", "1 h 5 min"]);
-  assert.deepEqual(["7", " 1.5 kib ", "2K", "2KB"].map(parseBytes), [7, 1536, 2048, 2000]);
+  assert.deepEqual(["7 B", " 1.5 kib ", "2K", "2KB"].map(parseBytes), [7, 1536, 2048, 2000]);
   for (const bytes of [0, 1025, 3 * 2 ** 40]) assert.equal(parseBytes(exactBytes(bytes)), bytes);
-  for (const text of ["", "-1", "1,5 GiB", "9 PiB"]) assert.throws(() => parseBytes(text));
+  for (const text of ["", "200", "1.5 ", "-1", "1,5 GiB", "9 PiB"]) assert.throws(() => parseBytes(text));
 });
 
 test("mistakes and risks in a policy are named", () => {
@@ -67,10 +69,26 @@ test("mistakes and risks in a policy are named", () => {
 
 test("no template has a mistake", () => {
   for (const bucket of ["b", undefined]) {
-    const findings = [...templates({ bucket }).values()].flatMap((text) => checkPolicy(text, bucket));
+    const findings = [...templates({ bucket, name: "n" }).values()].flatMap((text) =>
+      checkPolicy(text, bucket),
+    );
     assert.deepEqual(
       findings.filter(({ tone }) => tone === "bad"),
       [],
     );
   }
+});
+
+test("only text that is UTF-8 to its end is stored as such", async () => {
+  const long = "€".repeat(1_000_000);
+  const typeOf = (type: string, ...parts: BlobPart[]) => contentTypeOf(new Blob(parts, { type }));
+  assert.equal(await typeOf("text/csv", long), "text/csv; charset=utf-8");
+  assert.equal(await typeOf("text/csv", long, Uint8Array.of(0xe9)), "text/csv");
+  assert.equal(await typeOf("text/csv", "a\0b\0"), "text/csv");
+  assert.equal(await typeOf("", "a"), "application/octet-stream");
+});
+
+test("a command names every endpoint but the default", () => {
+  assert.equal(withEndpoint("c", "http://127.0.0.1:9001"), "c");
+  assert.equal(withEndpoint("c", "http://[::1]:9001"), "c --endpoint 'http://[::1]:9001'");
 });

@@ -50,7 +50,7 @@ test("files and folders are uploaded by button and by dropping, over plain HTTP"
     });
     assert.deepEqual(
       [headers.get("content-type"), headers.get("x-amz-checksum-crc32")],
-      ["text/plain", "NhCmhg=="],
+      ["text/plain; charset=utf-8", "NhCmhg=="],
     );
 
     file("chosen/deep/one", "1");
@@ -75,6 +75,8 @@ test("files and folders are uploaded by button and by dropping, over plain HTTP"
       await keysOf(store, "ways"),
       all.map((name) => `in/${name}`),
     );
+    await follow(page, "Settings");
+    await page.getByRole("region", { name: "Uploads", exact: true }).waitFor({ state: "detached" });
   };
   await visit(store, "#/buckets/ways?prefix=in/", steps, { lan: true });
 });

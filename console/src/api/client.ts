@@ -6,6 +6,9 @@ import { child, parseXml, type Xml } from "./xml";
 
 type Method = "GET" | "HEAD" | "POST" | "PUT" | "DELETE";
 
+/** Before each repetition of a read that was answered 503, as while metadata nodes elect a leader. */
+const BUSY_PAUSES_MS = [250, 750, 2000];
+
 /** The admin API: `admin<Status>("GET", "status")`. `path` follows /v1/, `body` is sent as JSON. */
 export async function admin<T = unknown>(
   method: Method,
@@ -62,6 +65,7 @@ export async function presign(link: {
 
 /** Sends a request with the token. If the session has ended, waits for the next sign-in and sends it again. */
 export async function request(url: string, init: RequestInit): Promise<Response> {
+  const pauses = init.method === "GET" || init.method === "HEAD" ? [...BUSY_PAUSES_MS] : [];
   for (;;) {
     const token = await activeToken(init.signal);
     const headers = new Headers(init.headers);
@@ -71,6 +75,10 @@ export async function request(url: string, init: RequestInit): Promise<Response>
     const error = errorOf(response.status, await response.text());
     if (error.status === 401) {
       sessionEnded(token);
+      continue;
+    }
+    if (error.status === 503 && pauses.length) {
+      await new Promise((resolve) => setTimeout(resolve, pauses.shift()));
       continue;
     }
     if (error.code !== "InvalidToken") throw error;

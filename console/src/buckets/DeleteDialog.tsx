@@ -6,6 +6,7 @@ import { formatBytes, formatCount, plural } from "../format";
 import { useLoad } from "../hooks";
 import { Button, Checkbox, Confirm, Dialog, ErrorNotice, Loaded, Notice, toast, toastError } from "../ui";
 import { KeyPart } from "./Navigation";
+import { VersionId } from "./object/VersionId";
 import { getVersioning, type Versioning } from "./s3/buckets";
 import { batches, deleteBatch, type Refusal, type Selection, type Target } from "./s3/deletion";
 import { unless } from "./s3/errors";
@@ -42,7 +43,8 @@ export function DeleteDialog({ bucket, targets, onChanged, onClose }: Props) {
     [],
   );
   const unit = allVersions || oneVersion ? "version" : "object";
-  const forGood = unit === "version" || versioning.data !== "enabled";
+  const forGood = unit === "version" || versioning.data === "off" || versioning.data === "suspended";
+  const risky = forGood || versioning.data === "unknown";
   const confirmed = useRef(false);
   if (started && found.data)
     return <Deleting {...{ selection, unit, onChanged, onClose }} expected={found.data} />;
@@ -51,7 +53,7 @@ export function DeleteDialog({ bucket, targets, onChanged, onClose }: Props) {
       title={`Delete from ${bucket}`}
       action={forGood ? "Delete for good" : "Delete"}
       typed={
-        versioning.data && forGood && (allVersions || targets.some((it) => it.kind === "folder"))
+        versioning.data && risky && (allVersions || targets.some((it) => it.kind === "folder"))
           ? "delete"
           : undefined
       }
@@ -65,7 +67,11 @@ export function DeleteDialog({ bucket, targets, onChanged, onClose }: Props) {
         {targets.slice(0, NAMES_MAX).map(({ key, versionId }) => (
           <li key={key}>
             {key ? <KeyPart value={key} /> : "Everything in this bucket"}
-            {versionId && <p class="hint">Version {versionId}</p>}
+            {versionId && (
+              <p class="hint">
+                Version <VersionId id={versionId} />
+              </p>
+            )}
           </li>
         ))}
         {targets.length > NAMES_MAX && (
@@ -75,7 +81,7 @@ export function DeleteDialog({ bucket, targets, onChanged, onClose }: Props) {
       <ErrorNotice error={versioning.error} retry={versioning.reload} />
       <Loaded resource={found}>
         {({ count, bytes, more }) => (
-          <Notice tone={forGood ? "warn" : "info"}>
+          <Notice tone={risky ? "warn" : "info"}>
             <strong>
               {more && "More than "}
               {plural(count, unit)}, {formatBytes(bytes)}.
@@ -103,7 +109,7 @@ function consequence({ targets, allVersions }: Selection, versioning: Versioning
     off: "This cannot be undone.",
     enabled: "The bucket keeps versions: you can restore what you delete, under “Show deleted”.",
     suspended: "Versioning is suspended: only what was stored while it was enabled can be restored.",
-    unknown: "Unless the bucket keeps versions, this cannot be undone.",
+    unknown: "It is not known whether this can be undone: you may not see if the bucket keeps versions.",
   }[allVersions ? "off" : versioning];
 }
 

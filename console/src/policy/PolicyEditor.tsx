@@ -1,8 +1,8 @@
 // The text of a policy, with templates and with checks while it is typed. Saving is the caller's.
 
-import { useMemo, useState } from "preact/hooks";
-import { Badge, Button, SelectField, TextArea } from "../ui";
-import { checkPolicy } from "./check";
+import { useState } from "preact/hooks";
+import { Badge, Button, SelectField, TextArea, TextField } from "../ui";
+import { checkPolicy, type Finding, NO_BUCKET } from "./check";
 import { templates } from "./templates";
 
 const MOST_FINDINGS = 6;
@@ -17,7 +17,10 @@ interface Props {
 }
 
 export function PolicyEditor({ value, onChange, bucket, s3Only }: Props) {
-  const offered = useMemo(() => templates({ bucket, s3Only }), [bucket, s3Only]);
+  const [name, setName] = useState("");
+  const about = (typed: string) =>
+    templates({ bucket, s3Only, name: typed.trim().replace(/^s3:\/\/|\/$/g, "") });
+  const offered = about(name);
   const chosen = [...offered].find(([, text]) => text === value)?.[0] ?? "";
   // What a template replaced, to go back to.
   const [own, setOwn] = useState("");
@@ -25,6 +28,12 @@ export function PolicyEditor({ value, onChange, bucket, s3Only }: Props) {
     if (!chosen) setOwn(value);
     onChange(offered.get(title) ?? own);
   };
+  const takesName = about("one").get(chosen) !== about("another").get(chosen);
+  const rename = (typed: string) => {
+    setName(typed);
+    onChange(about(typed).get(chosen) ?? value);
+  };
+  const found = checkPolicy(value, bucket);
   return (
     <div class="stack">
       <SelectField
@@ -36,10 +45,21 @@ export function PolicyEditor({ value, onChange, bucket, s3Only }: Props) {
           ...[...offered.keys()].map((title) => [title, title] as const),
         ]}
       />
-      <TextArea label="Policy document" rows={16} value={value} onChange={onChange} />
+      {takesName && <TextField label={bucket ? "User" : "Bucket"} required value={name} onChange={rename} />}
+      <TextArea
+        label="Policy document"
+        problem={found.find(({ message }) => message.endsWith(NO_BUCKET))?.message}
+        rows={16}
+        value={value}
+        onChange={onChange}
+      />
       <div class="row spread">
         <div aria-live="polite" class="stack tight">
-          {value.trim() && <Findings text={value} bucket={bucket} />}
+          {takesName && !name ? (
+            <p class="muted">Name the {bucket ? "user" : "bucket"} above.</p>
+          ) : (
+            value.trim() && <Findings found={found} />
+          )}
         </div>
         <Button small disabled={indentPolicy(value) === value} onClick={() => onChange(indentPolicy(value))}>
           Indent
@@ -64,8 +84,8 @@ function skeleton(json: string): string {
   return json.replace(/"(?:[^"\\]|\\.)*"|\s/g, "");
 }
 
-function Findings({ text, bucket }: { text: string; bucket?: string }) {
-  const findings = [...new Map(checkPolicy(text, bucket).map(({ message, tone }) => [message, tone]))];
+function Findings({ found }: { found: Finding[] }) {
+  const findings = [...new Map(found.map(({ message, tone }) => [message, tone]))];
   if (!findings.length)
     return <p class="muted">No mistakes found. The store checks the rest when you save.</p>;
   return (

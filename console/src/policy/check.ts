@@ -8,6 +8,9 @@ export interface Finding {
 
 type Fields = Record<string, unknown>;
 
+/** The one mistake that keeps a policy from being saved, since the store would take it. */
+export const NO_BUCKET = "Replace BUCKET by the name of a bucket.";
+
 const S3_ARN = "arn:aws:s3:::";
 const POLICY_FIELDS = ["Version", "Id", "Statement"];
 const STATEMENT_FIELDS = [
@@ -71,7 +74,7 @@ function* resources(statement: Fields, bucket?: string): Iterable<Finding> {
     const named = /^arn:aws:s3:::([^/*?$]+)(\/|$)/.exec(resource)?.[1];
     if (resource !== "*" && !resource.startsWith("arn:"))
       yield bad(`Write “${resource}” as ${S3_ARN}${resource}.`);
-    else if (named === "BUCKET") yield warn("Replace BUCKET by the name of a bucket.");
+    else if (named === "BUCKET") yield bad(NO_BUCKET);
     else if (bucket && named && named !== bucket) yield bad(`${resource} is outside this bucket.`);
   }
   if (!all.length || !all.every((resource) => resource.startsWith(S3_ARN))) return;

@@ -1,4 +1,4 @@
-// Policies to start from. Words in capitals are for the user to replace.
+// Policies to start from. Words in capitals stand for a name that is not given yet.
 
 const READ = ["s3:GetBucketLocation", "s3:ListBucket", "s3:GetObject"];
 const UPLOAD = ["s3:PutObject", "s3:AbortMultipartUpload", "s3:ListMultipartUploadParts"];
@@ -6,9 +6,19 @@ const WRITE = [...READ, ...UPLOAD, "s3:ListBucketMultipartUploads", "s3:DeleteOb
 // biome-ignore lint/suspicious/noTemplateCurlyInString: a variable of the policy language
 const USER_NAME = "${aws:username}";
 
-/** Documents by title: for `bucket`, or without one for users and groups. */
-export function templates({ bucket, s3Only }: { bucket?: string; s3Only?: boolean }): Map<string, string> {
-  const all = bucket ? forBucket(`arn:aws:s3:::${bucket}`) : forUsers("arn:aws:s3:::BUCKET");
+/** Documents by title: for `bucket`, or without one for users and groups. `name` is of the user or bucket they are about. */
+export function templates({
+  bucket,
+  s3Only,
+  name,
+}: {
+  bucket?: string;
+  s3Only?: boolean;
+  name?: string;
+}): Map<string, string> {
+  const all = bucket
+    ? forBucket(`arn:aws:s3:::${bucket}`, name || "NAME")
+    : forUsers(`arn:aws:s3:::${name || "BUCKET"}`);
   if (!bucket && !s3Only) {
     const actions = [
       "iam:ListAccessKeys",
@@ -38,9 +48,9 @@ function forUsers(bucket: string): Record<string, object[]> {
   };
 }
 
-function forBucket(bucket: string): Record<string, object[]> {
+function forBucket(bucket: string, userName: string): Record<string, object[]> {
   const whole = [bucket, `${bucket}/*`];
-  const user = { AWS: "arn:aws:iam:::user/NAME" };
+  const user = { AWS: `arn:aws:iam:::user/${userName}` };
   return {
     "Anybody may download": [allow(["s3:GetObject"], [`${bucket}/*`], "*")],
     "One user may read": [allow(READ, whole, user)],

@@ -27,7 +27,10 @@ export function Dialog({ title, onClose, wide, locked, children }: Props & { loc
     if (!active || !dialog) return;
     dialog.showModal();
     dialog.querySelector<HTMLElement>(":is(input, select, textarea):enabled")?.focus();
-    return () => dialog.close();
+    return () => {
+      dialog.close();
+      keepFocusInPage();
+    };
   }, [active]);
   const cancel = (event: Event) => {
     if (event.target !== ref.current) return;
@@ -55,6 +58,18 @@ export function Dialog({ title, onClose, wide, locked, children }: Props & { loc
       <div class="stack">{children}</div>
     </dialog>
   );
+}
+
+/** The focus returns to the button that opened a dialog. If that goes with what was deleted, the page takes it. */
+function keepFocusInPage(): void {
+  const opener = document.activeElement;
+  const observer = new MutationObserver(() => {
+    if (document.activeElement === document.body)
+      document.querySelector("main")?.focus({ preventScroll: true });
+    else if (document.activeElement === opener) return;
+    observer.disconnect();
+  });
+  observer.observe(document.body, { childList: true, subtree: true });
 }
 
 interface FormProps extends Props {

@@ -38,16 +38,24 @@ export function TextField({ label, hint, onChange, ...rest }: Props<string> & In
   );
 }
 
+/** While there is a `problem`, its form is not submitted and says why. */
 export function TextArea({
+  problem = "",
   label,
   hint,
   onChange,
   ...rest
-}: Props<string> & { rows?: number; placeholder?: string; readOnly?: boolean }) {
+}: Props<string> & { problem?: string; rows?: number; placeholder?: string; readOnly?: boolean }) {
   return (
     <Field label={label} hint={hint}>
       {(ids) => (
-        <textarea {...VERBATIM} {...ids} {...rest} onInput={(event) => onChange(event.currentTarget.value)} />
+        <textarea
+          ref={(area) => area?.setCustomValidity(problem)}
+          {...VERBATIM}
+          {...ids}
+          {...rest}
+          onInput={(event) => onChange(event.currentTarget.value)}
+        />
       )}
     </Field>
   );

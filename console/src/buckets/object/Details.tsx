@@ -8,6 +8,7 @@ import { href } from "../../router";
 import { Card, CopyButton, Facts, Icon, Name } from "../../ui";
 import { KeyPart } from "../Navigation";
 import type { ObjectName } from "../s3/objects";
+import { VersionId } from "./VersionId";
 
 export function Details({ object, headers }: { object: ObjectName; headers: Headers }) {
   const { bucket, key, versionId } = object;
@@ -32,13 +33,13 @@ export function Details({ object, headers }: { object: ObjectName; headers: Head
         {formatBytes(bytes)} {bytes >= 1024 && <span class="muted">({plural(bytes, "byte")})</span>}
       </>
     ),
-    Modified: formatDate(headers.get("last-modified") ?? ""),
+    Modified: formatDate(headers.get("last-modified") ?? "", { seconds: true }),
     Type: shown("content-type"),
     "Content encoding": shown("content-encoding"),
     Caching: shown("x-ullage-cache-control"),
     Class: shown("x-amz-storage-class") ?? "STANDARD",
     Encryption: shown("x-amz-server-side-encryption-aws-kms-key-id") ?? shown("x-amz-server-side-encryption"),
-    Version: headers.has("x-amz-version-id") ? <code>{headers.get("x-amz-version-id")}</code> : undefined,
+    Version: headers.has("x-amz-version-id") ? <VersionId id={headers.get("x-amz-version-id")} /> : undefined,
     ETag: <code>{headers.get("etag")?.replaceAll('"', "")}</code>,
     Checksum: checksum && (
       <>

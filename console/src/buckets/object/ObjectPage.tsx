@@ -15,6 +15,7 @@ import { storedAt } from "../upload/queue";
 import { Details } from "./Details";
 import { Preview } from "./Preview";
 import { ShareDialog } from "./ShareDialog";
+import { VersionId } from "./VersionId";
 import { Versions } from "./Versions";
 
 export function ObjectPage({ object }: { object: ObjectName }) {
@@ -55,7 +56,8 @@ export function ObjectPage({ object }: { object: ObjectName }) {
       </PageHeader>
       {versionId && (
         <Notice>
-          This is version <code>{versionId}</code>. <a href={objectHref(bucket, key)}>Show the current one</a>
+          This is version <VersionId id={versionId} />.{" "}
+          <a href={objectHref(bucket, key)}>Show the current one</a>
         </Notice>
       )}
       <Loaded resource={head}>

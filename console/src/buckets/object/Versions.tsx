@@ -11,6 +11,7 @@ import { unless } from "../s3/errors";
 import { type Entry, listVersionsOfKey } from "../s3/listing";
 import { downloadUrl, type ObjectName, restoreVersion } from "../s3/objects";
 import { storedAt } from "../upload/queue";
+import { VersionId } from "./VersionId";
 
 const PAGE_VERSIONS = 50;
 
@@ -32,9 +33,9 @@ export function Versions({ object: { bucket, key }, onDelete, onRestored }: Prop
       cell: ({ kind, modified, versionId, latest }) => (
         <div class="row">
           {kind === "marker" ? (
-            formatDate(modified)
+            formatDate(modified, { seconds: true })
           ) : (
-            <a href={objectHref(bucket, key, versionId)}>{formatDate(modified)}</a>
+            <a href={objectHref(bucket, key, versionId)}>{formatDate(modified, { seconds: true })}</a>
           )}
           {kind === "marker" ? (
             <Badge tone="warn">Delete marker</Badge>
@@ -44,7 +45,7 @@ export function Versions({ object: { bucket, key }, onDelete, onRestored }: Prop
         </div>
       ),
     },
-    { title: "Version", cell: (it) => <span class="mono">{it.versionId}</span> },
+    { title: "Version", cell: (it) => <VersionId id={it.versionId} /> },
     { title: "Size", kind: "number", cell: (it) => (it.kind === "marker" ? "–" : formatBytes(it.bytes)) },
     {
       title: "Actions",
@@ -130,8 +131,8 @@ function Restore({
       onClose={onClose}
     >
       <p>
-        A copy of the version of {formatDate(version.modified)} ({formatBytes(version.bytes)}) becomes the
-        current one.
+        A copy of the version of {formatDate(version.modified, { seconds: true })} (
+        {formatBytes(version.bytes)}) becomes the current one.
       </p>
       <Loaded resource={keeps}>
         {(kept) =>

@@ -6,9 +6,10 @@ import { requireUnchanged } from "../../api/unchanged";
 import { text } from "../../api/xml";
 import { useLoad } from "../../hooks";
 import { indentPolicy, PolicyEditor } from "../../policy/PolicyEditor";
-import { Button, Card, Confirm, FormDialog, Loaded, Notice } from "../../ui";
+import { Button, Confirm, FormDialog, Loaded, Notice } from "../../ui";
 import { getSetting, withChecksum } from "../s3/document";
 import { unless } from "../s3/errors";
+import { SettingCard } from "./SettingCard";
 
 /** S3's bound, which counts white space. */
 const POLICY_BYTES_MAX = 20 * 1024;
@@ -40,7 +41,8 @@ export function Policy({ bucket }: { bucket: string }) {
     </>
   );
   return (
-    <Card
+    <SettingCard
+      error={stored.error}
       title="Policy"
       description="Who may do what in this bucket, beside what users' own policies say."
       actions={actions}
@@ -88,7 +90,7 @@ export function Policy({ bucket }: { bucket: string }) {
           <p>What it allows ends, and so does what it denies.</p>
         </Confirm>
       )}
-    </Card>
+    </SettingCard>
   );
 }
 

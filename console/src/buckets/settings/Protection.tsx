@@ -2,12 +2,14 @@
 
 import { useState } from "preact/hooks";
 import { s3 } from "../../api/client";
+import { requireUnchanged } from "../../api/unchanged";
 import { plural } from "../../format";
 import { useLoad } from "../../hooks";
-import { Badge, Button, Card, Confirm, FormDialog, Loaded, Notice, SelectField } from "../../ui";
+import { Badge, Button, Confirm, FormDialog, Loaded, Notice, SelectField } from "../../ui";
 import { getVersioning, setVersioning, type Versioning } from "../s3/buckets";
 import { getSetting, Tree, withChecksum } from "../s3/document";
 import { NumberField } from "./NumberField";
+import { SettingCard } from "./SettingCard";
 
 const VERSIONING = {
   off: { tone: "neutral", label: "Off", effect: "What is replaced or deleted is gone for good." },
@@ -31,10 +33,7 @@ export function VersioningBadge({ versioning }: { versioning: Versioning }) {
 
 export function Protection({ bucket }: { bucket: string }) {
   const versioning = useLoad((signal) => getVersioning(bucket, signal), []);
-  const lock = useLoad(async (signal) => {
-    const answer = await getSetting({ bucket, "object-lock": "" }, signal);
-    return answer ? Tree.parse(await answer.text()) : null;
-  }, []);
+  const lock = useLoad((signal) => readLock(bucket, signal), []);
   const [dialog, setDialog] = useState<"versioning" | "lock">();
   const close = () => setDialog(undefined);
   const enabled = versioning.data === "enabled";
@@ -42,7 +41,8 @@ export function Protection({ bucket }: { bucket: string }) {
   const mayLock = lock.data !== undefined && (enabled || Boolean(versioning.error));
   return (
     <>
-      <Card
+      <SettingCard
+        error={versioning.error}
         title="Versioning"
         actions={
           versioning.data &&
@@ -61,8 +61,9 @@ export function Protection({ bucket }: { bucket: string }) {
             </p>
           )}
         </Loaded>
-      </Card>
-      <Card
+      </SettingCard>
+      <SettingCard
+        error={lock.error}
         title="Object lock"
         actions={
           mayLock && (
@@ -85,7 +86,7 @@ export function Protection({ bucket }: { bucket: string }) {
             )
           }
         </Loaded>
-      </Card>
+      </SettingCard>
       {dialog === "versioning" && (
         <FormDialog
           title={`${verb} versioning`}
@@ -103,10 +104,15 @@ export function Protection({ bucket }: { bucket: string }) {
         </FormDialog>
       )}
       {dialog === "lock" && (
-        <LockDialog bucket={bucket} lock={lock.data ?? undefined} onSaved={lock.reload} onClose={close} />
+        <LockDialog bucket={bucket} lock={lock.data ?? undefined} reload={lock.reload} onClose={close} />
       )}
     </>
   );
+}
+
+async function readLock(bucket: string, signal?: AbortSignal): Promise<Tree | null> {
+  const answer = await getSetting({ bucket, "object-lock": "" }, signal);
+  return answer ? Tree.parse(await answer.text()) : null;
 }
 
 function retention(lock: Tree | undefined) {
@@ -124,23 +130,24 @@ function describe(lock: Tree): string {
 function LockDialog({
   bucket,
   lock,
-  onSaved,
+  reload,
   onClose,
 }: {
   bucket: string;
   lock?: Tree;
-  onSaved: () => void;
+  reload: () => void;
   onClose: () => void;
 }) {
+  const [began] = useState(lock);
   const [form, setForm] = useState(retention(lock));
   const final = !lock || form.mode === "COMPLIANCE";
   const save = async () => {
+    requireUnchanged("object lock", began?.toString(), (await readLock(bucket))?.toString());
     const document = lock?.clone() ?? Tree.of("ObjectLockConfiguration", { ObjectLockEnabled: "Enabled" });
     document.set(`${RETENTION}/Mode`, form.mode);
     for (const unit of ["Days", "Years"])
       document.set(`${RETENTION}/${unit}`, form.mode && form.unit === unit ? form.period : "");
     await s3("PUT", { bucket, "object-lock": "" }, await withChecksum(document));
-    onSaved();
   };
   return (
     <Confirm
@@ -148,7 +155,7 @@ function LockDialog({
       action={lock ? "Save" : "Enable"}
       danger={final}
       typed={final ? bucket : undefined}
-      onSubmit={save}
+      onSubmit={() => save().finally(reload)}
       onClose={onClose}
     >
       <SelectField<string>

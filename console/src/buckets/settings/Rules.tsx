@@ -4,8 +4,9 @@ import type { ComponentChildren, ComponentType } from "preact";
 import { useState } from "preact/hooks";
 import { s3 } from "../../api/client";
 import { useLoad } from "../../hooks";
-import { Button, Card, type Column, Confirm, Facts, Loaded, Name, Table } from "../../ui";
+import { Button, type Column, Confirm, Facts, Loaded, Name, Table } from "../../ui";
 import { getSetting, Tree, withChecksum } from "../s3/document";
+import { SettingCard } from "./SettingCard";
 
 export interface EditorProps {
   bucket: string;
@@ -52,7 +53,8 @@ export function Rules({ bucket, kind }: { bucket: string; kind: RuleKind }) {
     </>
   );
   return (
-    <Card
+    <SettingCard
+      error={stored.error}
       title={kind.title}
       description={kind.description}
       actions={
@@ -92,7 +94,7 @@ export function Rules({ bucket, kind }: { bucket: string; kind: RuleKind }) {
           <Facts facts={Object.fromEntries(kind.columns.map(({ title, cell }) => [title, cell(removing)]))} />
         </Confirm>
       )}
-    </Card>
+    </SettingCard>
   );
 }
 

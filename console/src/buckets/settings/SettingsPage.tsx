@@ -14,6 +14,7 @@ import { Policy } from "./Policy";
 import { Protection } from "./Protection";
 import { Quota } from "./Quota";
 import { Rules } from "./Rules";
+import { SettingCards } from "./SettingCard";
 import { Unfinished } from "./Unfinished";
 
 export function SettingsPage({ bucket }: { bucket: string }) {
@@ -23,14 +24,16 @@ export function SettingsPage({ bucket }: { bucket: string }) {
   return (
     <>
       <BucketHeader bucket={bucket} tab="settings" />
-      <div class="bucket-cards">
-        <Protection bucket={bucket} />
-        {root && <Quota key={freed} bucket={bucket} />}
-      </div>
-      <Rules bucket={bucket} kind={LIFECYCLE} />
-      <Policy bucket={bucket} />
-      <Rules bucket={bucket} kind={CORS} />
-      <Unfinished bucket={bucket} onFreed={onFreed} />
+      <SettingCards>
+        <div class="bucket-cards">
+          <Protection bucket={bucket} />
+          {root && <Quota key={freed} bucket={bucket} />}
+        </div>
+        <Rules bucket={bucket} kind={LIFECYCLE} />
+        <Policy bucket={bucket} />
+        <Rules bucket={bucket} kind={CORS} />
+        <Unfinished bucket={bucket} onFreed={onFreed} />
+      </SettingCards>
       <Removal bucket={bucket} onFreed={onFreed} />
     </>
   );

@@ -6,9 +6,10 @@ import type { Query } from "../../api/http";
 import { children, text } from "../../api/xml";
 import { formatDate } from "../../format";
 import { useLoad } from "../../hooks";
-import { Button, Card, type Column, Confirm, Loaded, Table } from "../../ui";
+import { Button, type Column, Confirm, Loaded, Table } from "../../ui";
 import { KeyPart, Pager, usePaging } from "../Navigation";
 import { keyAt } from "../s3/listing";
+import { SettingCard } from "./SettingCard";
 
 const PAGE_UPLOADS = 20;
 
@@ -40,7 +41,8 @@ export function Unfinished({ bucket, onFreed }: { bucket: string; onFreed: () =>
     },
   ];
   return (
-    <Card
+    <SettingCard
+      error={page.error}
       title="Unfinished uploads"
       description="Their parts take room until they are completed or aborted."
       actions={<Pager paging={paging} page={page.data} />}
@@ -69,7 +71,7 @@ export function Unfinished({ bucket, onFreed }: { bucket: string; onFreed: () =>
           </p>
         </Confirm>
       )}
-    </Card>
+    </SettingCard>
   );
 }
 

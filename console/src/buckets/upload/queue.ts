@@ -48,6 +48,11 @@ addEventListener("beforeunload", (event) => {
   if (!uploads.every(hasEnded)) event.preventDefault();
 });
 
+// What has all succeeded need not cover the next page.
+addEventListener("hashchange", () => {
+  if (progress.value?.by.done.length === uploads.length) clearEnded();
+});
+
 export function upload(bucket: string, folder: string, files: Picked[]): void {
   if (uploads.every(hasEnded)) uploads = [];
   for (const { path, file } of files) {

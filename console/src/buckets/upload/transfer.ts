@@ -8,6 +8,7 @@ import { crc32 } from "../s3/checksum";
 import { Tree } from "../s3/document";
 import { hasStatus, unless } from "../s3/errors";
 import { headObject, type ObjectName } from "../s3/objects";
+import { contentTypeOf } from "./content-type";
 import { retry } from "./retry";
 import { STALL_MS, sendBytes } from "./send";
 
@@ -73,13 +74,13 @@ export class Transfer {
   }
 
   private async sendWhole(signal: AbortSignal): Promise<void> {
-    const headers = { "content-type": this.contentType(), ...this.condition() };
+    const headers = { "content-type": await contentTypeOf(this.file), ...this.condition() };
     await this.retry(signal, () => this.making(this.send(undefined, this.file, headers, signal)));
   }
 
   private async sendParts(signal: AbortSignal): Promise<void> {
     const headers = {
-      "content-type": this.contentType(),
+      "content-type": await contentTypeOf(this.file),
       "x-amz-checksum-algorithm": "CRC32",
       "x-amz-checksum-type": "FULL_OBJECT",
     };
@@ -196,10 +197,6 @@ export class Transfer {
 
   private condition(): Record<string, string> {
     return this.replace ? {} : { "if-none-match": "*" };
-  }
-
-  private contentType(): string {
-    return this.file.type || "application/octet-stream";
   }
 
   private forget(): void {

@@ -1,6 +1,7 @@
 // The first thing on the overview: whether somebody must act, and how.
 
 import { CopyBlock, Icon, visibleName } from "../../ui";
+import { withEndpoint } from "../command";
 import type { Cluster } from "../load";
 import type { MetadataNode } from "../types";
 import { VendorLink } from "../VendorTable";
@@ -67,7 +68,7 @@ function Advice({ finding: { tone, title, advice, command, vendors = [] } }: { f
           </h3>
           <p class="muted">{advice}</p>
         </div>
-        {command && <CopyBlock text={command} label="Copy command" />}
+        {command && <CopyBlock text={withEndpoint(command, location.origin)} label="Copy command" />}
       </div>
     </div>
   );

@@ -1,6 +1,7 @@
 // The shell command by which an invited server joins.
 
 import { parseBytes } from "../../format";
+import { quoted } from "../command";
 
 const DEFAULT_PORT = "9320";
 
@@ -52,9 +53,4 @@ function addresses(typed: string): { advertise: string; listen: string } {
   }
   const listen = `${host.startsWith("[") ? "[::]" : "0.0.0.0"}:${port}`;
   return { advertise: `${host}:${port}`, listen: listen === `0.0.0.0:${DEFAULT_PORT}` ? "" : listen };
-}
-
-/** One word of a POSIX shell. */
-function quoted(text: string): string {
-  return /^[\w./:,=-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }

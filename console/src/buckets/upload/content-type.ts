@@ -1,0 +1,26 @@
+// The type that a file is stored with. Browsers know it by the name alone, and show text without a charset as Latin-1.
+
+/** Larger files get no charset: reading them through would hold up their upload for seconds. */
+const CHECKED_BYTES_MAX = 256 * 1024 * 1024;
+const READ_BYTES = 2 * 1024 * 1024;
+
+export async function contentTypeOf(file: Blob): Promise<string> {
+  const isUtf8Text = file.type.startsWith("text/") && file.size <= CHECKED_BYTES_MAX && (await isUtf8(file));
+  return isUtf8Text ? `${file.type}; charset=utf-8` : file.type || "application/octet-stream";
+}
+
+async function isUtf8(file: Blob): Promise<boolean> {
+  const decoder = new TextDecoder("utf-8", { fatal: true });
+  try {
+    for (let offset = 0; offset < file.size; offset += READ_BYTES) {
+      const end = offset + READ_BYTES;
+      const text = decoder.decode(await file.slice(offset, end).arrayBuffer(), { stream: end < file.size });
+      // UTF-16 without a mark can pass for UTF-8 with zeros.
+      if (text.includes("\0")) return false;
+    }
+    return true;
+  } catch {
+    // Another encoding, or a file that cannot be read, which its upload reports.
+    return false;
+  }
+}
