@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 PROGRAM = "ullage"
+CONSOLE = "console/dist/app.js"
 TEXT = re.compile(r"(licen[cs]e|copying|copyright|notice|unlicense)", re.IGNORECASE)
 # Libraries whose own texts must be found in the crates that contain them.
 CONTAINED = {
@@ -100,6 +101,14 @@ def texts_of(package: Package, apache: str) -> list[tuple[str, str]]:
     return owned
 
 
+def console_texts() -> str:
+    """The licences of the console's libraries, from the comment with which its script begins."""
+    comment = re.match(r"/\*! (.*?)\*/", Path(CONSOLE).read_text(encoding="utf-8"), re.DOTALL)
+    if comment is None:
+        sys.exit(f"{CONSOLE} does not begin with its licences: run `make console`")
+    return comment[1].strip()
+
+
 def main() -> None:
     os.chdir(Path(__file__).parent.parent)
     apache = Path("LICENSE").read_text(encoding="utf-8")
@@ -119,6 +128,7 @@ def main() -> None:
     print(f"{PROGRAM} contains these libraries. Each text stands below those that it belongs to.")
     for same, names in owners.items():
         print(f"\n{RULE}", *names, RULE, "", shown[same], sep="\n")
+    print(f"\n{RULE}", "the web console", RULE, "", console_texts(), sep="\n")
 
 
 if __name__ == "__main__":
