@@ -19,9 +19,9 @@ const MIB: u64 = 1 << 20;
 /// One chunk of the class STANDARD.
 const CHUNK: u64 = 4 * MIB;
 const HEADER: &str = "x-ullage-reservation";
-/// Enough that three of the vendors cannot keep all that four did.
-const RESERVED: &str = "96MiB";
-const RESERVED_BYTES: u64 = 96 * MIB;
+/// Enough that three full vendors lack a dozen chunks of what four kept: each has spare room of up to three.
+const RESERVED: &str = "192MiB";
+const RESERVED_BYTES: u64 = 192 * MIB;
 /// The life of a reservation whose end is waited for.
 const BRIEF: &str = "10s";
 /// More than all vendors have.
@@ -30,6 +30,7 @@ const MOST_OBJECTS: u32 = 400;
 /// Somebody who stores objects, each once, and the seed of their bytes.
 struct Writer {
     name: &'static str,
+    class: &'static str,
     seed: u64,
     /// How many it has tried to store.
     tried: u32,
@@ -40,6 +41,7 @@ impl Writer {
     fn new(name: &'static str, seed: u64) -> Self {
         Self {
             name,
+            class: "STANDARD",
             seed,
             tried: 0,
             stored: Vec::new(),
@@ -51,7 +53,8 @@ impl Writer {
         self.tried += 1;
         let key = format!("{}/{}", self.name, self.tried);
         let content = Content::new(self.seed, &key, CHUNK);
-        let headers: Vec<(&str, &str)> = reservation.map(|name| (HEADER, name)).into_iter().collect();
+        let mut headers = vec![("x-amz-storage-class", self.class)];
+        headers.extend(reservation.map(|name| (HEADER, name)));
         let request = Request::object("PUT", BUCKET, &key).headers(&headers);
         let mut pause = Duration::from_millis(500);
         for _ in 1..patient::ATTEMPTS {
@@ -105,6 +108,20 @@ impl Writer {
         }
         Ok(())
     }
+}
+
+/// Takes what is left at single vendors: for two copies a store is full while one of them still has room.
+async fn fill_each_vendor(admin: &Admin, s3: &S3, seed: u64) -> anyhow::Result<()> {
+    admin.run(&["class", "set", "SINGLE", "--copies", "1"])?;
+    let mut single = Writer {
+        class: "SINGLE",
+        ..Writer::new("single", seed)
+    };
+    // The gateway may not know the class yet.
+    settle::until(settle::deadline(), async || {
+        refused(&single.fill(s3, None).await?.1, 507, "InsufficientStorage")
+    })
+    .await
 }
 
 fn shown(admin: &Admin, name: &str) -> anyhow::Result<Reservation> {
@@ -206,6 +223,7 @@ async fn reserved_room_outlives_a_full_store_and_what_is_lost() -> anyhow::Resul
     let (more, full) = others.fill_again(&root).await?;
     ensure!(more >= 2, "{more} objects found room after a reservation of 3");
     refused(&full, 507, "InsufficientStorage")?;
+    fill_each_vendor(&admin, &root, seed).await?;
 
     let mut own = Writer::new("anna", seed);
     refused(&own.put(&first, None).await?, 507, "InsufficientStorage")?;
