@@ -80,3 +80,23 @@ async fn a_wrong_kek_is_told_at_the_start() {
     let wrong = Kek::new(&[8; 32]).id();
     assert_eq!(Store::start(other).await.unwrap_err(), Error::WrongKek(wrong));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_short_object_is_one_request_and_a_long_one_begins_with_few_bytes() {
+    let (short, long) = ullage_gateway::limits::SEGMENT_BYTES;
+    let harness = Harness::new(Setup::default()).await;
+    for (bytes, first, requests) in [
+        (short, short, 1),
+        (short + 1, short + 1, 1),
+        (long, long, 1),
+        (long + 1, short, 3),
+    ] {
+        let body = harness.body(bytes);
+        harness.put("key", &body).await.unwrap();
+        let before = harness.agents.reads();
+        assert_eq!(harness.get("key").await.unwrap().unwrap(), body);
+        assert_eq!(harness.agents.reads() - before, requests, "{bytes} bytes");
+        let came = harness.reading("key").await.next().await.unwrap().unwrap();
+        assert_eq!(came.len() as u64, first, "{bytes} bytes");
+    }
+}

@@ -393,7 +393,7 @@ impl ObjectStream {
             }
             let wanted = self.end - self.scheduled;
             let (memory, most) = if self.window.in_flight() == 0 {
-                (self.own_memory().await?, SEGMENT_BYTES.0)
+                self.head_memory(wanted).await?
             } else {
                 match self.engine.read_memory.try_borrow(SEGMENT_BYTES.1.min(wanted)) {
                     Some(borrowed) => (Arc::new(borrowed), SEGMENT_BYTES.1),
@@ -408,6 +408,19 @@ impl ObjectStream {
             self.window.push(Box::pin(fetching), Some(&memory));
         }
         Ok(())
+    }
+
+    /// Memory for the segment at the head, and how many bytes that may have. It is short, so that first bytes come soon, unless
+    /// one request can fetch all that is `wanted`.
+    async fn head_memory(&mut self, wanted: u64) -> Result<(Arc<Reservation>, u64), Error> {
+        let own = self.own_memory().await?;
+        let (short, long) = SEGMENT_BYTES;
+        if (short + 1..=long).contains(&wanted)
+            && let Some(borrowed) = self.engine.read_memory.try_borrow(wanted)
+        {
+            return Ok((Arc::new(borrowed), long));
+        }
+        Ok((own, short))
     }
 
     /// The memory that the read is admitted with. A read that gave way has been admitted before: it waits for as
