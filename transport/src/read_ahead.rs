@@ -8,14 +8,18 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_util::io::poll_read_buf;
 
-/// Bytes asked of the operating system at a time: four TLS records. Four times as many gained nothing.
-const STEP_BYTES: usize = 64 * 1024;
+/// Bytes asked of the operating system while more keep coming: about one frame of HTTP/2.
+const STEP_BYTES: usize = 256 * 1024;
+/// Bytes asked for otherwise. The allocator has so many at hand for each thread; more cost every short message a search under its lock.
+const SHORT_STEP_BYTES: usize = 16 * 1024;
 
 /// A connection with bytes that were read ahead. While it is idle it holds no memory.
 #[derive(Debug)]
 pub(crate) struct ReadAhead<S> {
     stream: S,
     ahead: BytesMut,
+    /// The last read gave as much as a short step holds, or more.
+    is_busy: bool,
 }
 
 impl<S> ReadAhead<S> {
@@ -23,20 +27,25 @@ impl<S> ReadAhead<S> {
         Self {
             stream,
             ahead: BytesMut::new(),
+            is_busy: false,
         }
     }
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for ReadAhead<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let Self { stream, ahead } = self.get_mut();
+        let Self {
+            stream,
+            ahead,
+            is_busy,
+        } = self.get_mut();
         if ahead.is_empty() {
             if into.remaining() >= STEP_BYTES {
                 return Pin::new(stream).poll_read(cx, into);
             }
-            ahead.reserve(STEP_BYTES);
+            ahead.reserve(if *is_busy { STEP_BYTES } else { SHORT_STEP_BYTES });
             match poll_read_buf(Pin::new(stream), cx, ahead) {
-                Poll::Ready(Ok(_)) => {}
+                Poll::Ready(Ok(bytes)) => *is_busy = bytes >= SHORT_STEP_BYTES,
                 Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
                 Poll::Pending => {
                     *ahead = BytesMut::new();

@@ -5,6 +5,7 @@ use super::StreamBody;
 use super::pool::Hold;
 use crate::server::FRAME_BYTES;
 use bytes::Bytes;
+use futures::FutureExt as _;
 use futures::future::poll_fn;
 use h2::{Reason, RecvStream, SendStream};
 use http::HeaderMap;
@@ -67,7 +68,8 @@ async fn send_part(mut data: Bytes, ends: bool, stream: &mut SendStream<Bytes>) 
 /// [`send`] in a task of its own, until whoever holds the other half of `alive` drops it: then the stream is
 /// reset, unless it has ended both ways.
 pub(super) fn send_while(body: StreamBody, mut stream: SendStream<Bytes>, alive: oneshot::Receiver<()>) {
-    tokio::spawn(async move {
+    let is_whole = body.size_hint().exact().is_some();
+    let mut sending = Box::pin(async move {
         let dropped = tokio::select! {
             () = send(body, &mut stream) => return,
             dropped = alive => dropped,
@@ -75,6 +77,10 @@ pub(super) fn send_while(body: StreamBody, mut stream: SendStream<Bytes>, alive:
         debug_assert!(dropped.is_err(), "nothing is ever sent");
         stream.send_reset(Reason::CANCEL);
     });
+    // A short message needs no task, and goes out in one packet with its head.
+    if !is_whole || sending.as_mut().now_or_never().is_none() {
+        tokio::spawn(sending);
+    }
 }
 
 /// The body of a response; its frames of data are never empty. Dropping it resets the stream, both ways, unless
