@@ -48,6 +48,12 @@ impl Staging {
         staging
     }
 
+    /// Whether anything was written past the page cache.
+    #[cfg(test)]
+    pub(super) fn was_used(&self) -> bool {
+        !self.bytes.is_empty()
+    }
+
     fn whole(&mut self) -> &mut [u8] {
         let block = usize::try_from(BLOCK_BYTES).unwrap_or(4096);
         if self.bytes.is_empty() {

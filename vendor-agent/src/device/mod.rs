@@ -15,6 +15,7 @@ pub mod directory;
 pub(crate) mod files;
 pub(crate) mod key_copy;
 pub mod memory;
+mod pace;
 pub mod record;
 pub mod scan;
 mod segment;

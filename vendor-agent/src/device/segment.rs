@@ -2,6 +2,7 @@
 //! decided by the directory device.
 
 use super::direct::{self, Staging};
+use super::pace::Pace;
 use super::scan::Source;
 use super::{DeviceError, record};
 use bytes::{Bytes, BytesMut};
@@ -12,11 +13,12 @@ use std::io::{self, IoSlice, IoSliceMut};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Instant;
 use ullage_model::ids::DeviceId;
 use ullage_model::limits::{ALIGNED_RECORD_BYTES, BLOCK_BYTES};
 
-/// Records from this size on (padding included) are written past the page cache: they lie in blocks of their own. The
-/// first read of one comes from the medium.
+/// Records from this size on (padding included) are written past the page cache if they come in bulk: they lie in blocks of
+/// their own. The first read of one comes from the medium.
 const DIRECT_RECORD_BYTES: u64 = 512 * 1024;
 /// Slices up to this are copied together; longer ones are written from where they are.
 const COPIED_SLICE_BYTES: usize = 16 * 1024;
@@ -174,9 +176,15 @@ impl Batch {
         }
     }
 
-    /// Adds a record that lies from `offset` to `end`, padding included.
-    pub(super) fn record(&mut self, (offset, end): (u64, u64), header: &[u8], payload: &[Bytes]) {
-        let direct = end - offset >= DIRECT_RECORD_BYTES;
+    /// Adds a record that lies from `offset` to `end`, padding included. `pace` counts it if it is large.
+    pub(super) fn record(
+        &mut self,
+        (offset, end): (u64, u64),
+        header: &[u8],
+        payload: &[Bytes],
+        pace: &mut Pace,
+    ) {
+        let direct = end - offset >= DIRECT_RECORD_BYTES && pace.count(end - offset, Instant::now());
         if self.at < offset || !direct {
             self.stretch(false).pad(offset);
             self.at = offset;

@@ -18,6 +18,7 @@
 mod roll;
 
 use super::direct::Staging;
+use super::pace::Pace;
 use super::record::{HEADER_BYTES, Record, is_aligned, place};
 use super::scan::{Payloads, ScanSummary, Scanned, walk};
 use super::segment::{self, Batch, FileSource};
@@ -84,6 +85,7 @@ pub struct DirectoryDevice {
     table: Shared<Table>,
     active: Shared<Option<Active>>,
     staging: Shared<Staging>,
+    pace: Shared<Pace>,
     files: Shared<HashMap<u64, Arc<File>>>,
     fault: Shared<Option<Fault>>,
 }
@@ -130,6 +132,7 @@ impl DirectoryDevice {
             table: Shared::default(),
             active: Shared::default(),
             staging: Shared::default(),
+            pace: Shared::default(),
             files: Shared::default(),
             fault: Shared::default(),
             options,
@@ -331,7 +334,7 @@ impl DirectoryDevice {
             let (offset, end) = place(at, record_bytes);
             let header = record.header(active.segment, u32::try_from(payload_bytes).unwrap_or(u32::MAX));
             let batch = batch.get_or_insert_with(|| Batch::new(at));
-            batch.record((offset, end), &header, &payload);
+            batch.record((offset, end), &header, &payload, &mut lock(&self.pace));
             locations.push(Location {
                 segment: active.segment,
                 offset: u32::try_from(offset).unwrap_or(u32::MAX),

@@ -3,6 +3,7 @@
 use super::super::record::{PieceHeader, RecordBody};
 use super::*;
 use std::os::unix::fs::FileExt as _;
+use std::time::{Duration, Instant};
 use ullage_model::ids::{ChunkId, CopyId, Digest, Epoch, LeaseId, SessionId};
 
 fn new_device(home: &Path) -> DirectoryDevice {
@@ -166,10 +167,32 @@ const SIZES: [&[usize]; 7] = [
     &[70_000, 600_000],
 ];
 
+/// A device that takes all for bulk, however slowly the test goes.
+fn device_in_bulk(home: &Path) -> DirectoryDevice {
+    let device = new_device(home);
+    lock(&device.pace).count(u64::MAX, Instant::now() + Duration::from_secs(3600));
+    device
+}
+
+#[test]
+fn records_go_through_the_page_cache_until_they_come_in_bulk() {
+    let home = tempfile::tempdir().unwrap();
+    let mut device = new_device(home.path());
+    device.options.segment_bytes = 16 << 20;
+    // Its clock stands still.
+    lock(&device.pace).count(0, Instant::now() + Duration::from_secs(3600));
+    device
+        .put_batch(&[piece(99, 9_000_000).0], Purpose::Store)
+        .unwrap();
+    assert!(!lock(&device.staging).was_used());
+    // Bulk begins in the middle of one of these batches.
+    put_and_read(device, &SIZES);
+}
+
 #[test]
 fn records_written_past_the_page_cache_are_read_through_it() {
     let home = tempfile::tempdir().unwrap();
-    let mut device = new_device(home.path());
+    let mut device = device_in_bulk(home.path());
     device.options.segment_bytes = 16 << 20;
     put_and_read(device, &SIZES);
 }
@@ -177,7 +200,7 @@ fn records_written_past_the_page_cache_are_read_through_it() {
 #[test]
 fn where_the_file_system_refuses_the_page_cache_is_used() {
     let home = tempfile::tempdir().unwrap();
-    let mut device = new_device(home.path());
+    let mut device = device_in_bulk(home.path());
     device.options.segment_bytes = 16 << 20;
     // Memory that does not begin at a border: refused by file systems that look.
     *lock(&device.staging) = Staging::misaligned();
@@ -187,7 +210,7 @@ fn where_the_file_system_refuses_the_page_cache_is_used() {
 #[test]
 fn what_was_written_past_the_page_cache_is_not_in_it() {
     let home = tempfile::tempdir().unwrap();
-    let device = new_device(home.path());
+    let device = device_in_bulk(home.path());
     let path = home.path().join("probe");
     let probe = File::create(&path).unwrap();
     probe.write_all_at(&[1; 4096], 0).unwrap();
