@@ -14,12 +14,35 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
 use openraft::{RaftState, ServerState};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// Pause before a voter is asked again that was not reached.
 const AGAIN_AFTER: Duration = Duration::from_millis(20);
+
+/// How long the voters of the last majority are asked alone: what one round loses when one of them fails.
+const HEAD_START: Duration = Duration::from_millis(3);
+/// Of so many rounds one asks all at once, so that the quickest get the head start.
+const ASK_ALL_EVERY: u64 = 32;
+
+/// Whom a round asks first. Asking no more than are needed halves its cost; it counts answers the same either way.
+#[derive(Default)]
+struct AskedFirst {
+    last_majority: BTreeSet<u64>,
+    rounds: u64,
+}
+
+impl AskedFirst {
+    /// Those of the round that begins; none means all, as after a round that noted no majority.
+    fn take(&mut self) -> BTreeSet<u64> {
+        self.rounds += 1;
+        if self.rounds.is_multiple_of(ASK_ALL_EVERY) {
+            self.last_majority.clear();
+        }
+        std::mem::take(&mut self.last_majority)
+    }
+}
 
 /// What a member knows of the leadership at an instant.
 pub(super) enum Known {
@@ -89,6 +112,7 @@ pub(super) struct Quorum {
     lease: Duration,
     /// Held while a voter is asked: one question at a time to each, however many are slow or lost.
     turns: Mutex<BTreeMap<u64, Arc<tokio::sync::Mutex<()>>>>,
+    asked_first: Mutex<AskedFirst>,
 }
 
 impl Quorum {
@@ -98,6 +122,7 @@ impl Quorum {
             link,
             lease,
             turns: Mutex::default(),
+            asked_first: Mutex::default(),
         }
     }
 
@@ -117,9 +142,20 @@ impl Quorum {
         let deadline = Instant::now() + patience.min(self.lease);
         let others = leading.membership.voter_ids().filter(|voter| *voter != self.me);
         let address = |voter| leading.membership.get_node(&voter).map(|node| node.addr.as_str());
+        let first = self.asked_first().take();
+        let is_enough = leading.has_quorum(&first);
         let mut answers: FuturesUnordered<_> = others
             .filter_map(|voter| Some((voter, address(voter)?)))
-            .map(|(voter, address)| self.ask(link, voter, address, heartbeat.clone(), deadline))
+            .map(|(voter, address)| {
+                let waits = is_enough && !first.contains(&voter);
+                let asking = self.ask(link, voter, address, heartbeat.clone(), deadline);
+                async move {
+                    if waits {
+                        tokio::time::sleep(HEAD_START).await;
+                    }
+                    asking.await
+                }
+            })
             .collect();
         while !leading.has_quorum(&following) {
             match tokio::time::timeout_at(deadline, answers.next()).await {
@@ -129,7 +165,12 @@ impl Quorum {
                 Ok(None) | Err(_) => return Err(unconfirmed("no quorum answered in time")),
             };
         }
+        self.asked_first().last_majority = following;
         Ok(())
+    }
+
+    fn asked_first(&self) -> MutexGuard<'_, AskedFirst> {
+        self.asked_first.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Asks `voter` until it says whether it follows.

@@ -123,6 +123,20 @@ fn a_minority_serves_no_read_and_no_write() {
     });
 }
 
+/// The follower that confirmed the last read is asked first. From the second turn on, that is the one which is silent.
+#[test]
+fn no_read_fails_when_the_follower_that_confirmed_the_last_one_falls_silent() {
+    let world = World::default();
+    let nodes = world.cluster(3);
+    let led = leader(&nodes);
+    nodes[led].put_soon("key", "value");
+    for silent in [1, 2, 1].map(|step| (led + step) % 3) {
+        world.cuts.hold_answers(silent, led);
+        assert_eq!(nodes[led].get("key").unwrap().unwrap(), "value");
+        world.cuts.let_go(silent, led);
+    }
+}
+
 /// An answer that was under way when the others chose another leader says nothing of what holds now, whatever else has
 /// been sent to them since.
 #[test]
