@@ -2,7 +2,7 @@
 # Builds the RocksDB that Cargo.lock names, once for this checkout, and tells cargo where it lies.
 #
 # The crate librocksdb-sys compiles RocksDB's 343 files one by one, which takes two cores 40 minutes and more, most of it for
-# the same headers. Here the same files are compiled with the same flags (those of the crate's build.rs), but included into a
+# the same headers. Here the same files are compiled with the flags of the crate's build.rs, but included into a
 # few large ones, as RocksDB's own unity build does: 3 to 6 minutes.
 #
 # The library goes to .cargo/rocksdb-KEY, where KEY stands for all that it was built from and with, and .cargo/config.toml
@@ -30,7 +30,10 @@ fi
 
 read -ra compiler <<<"${CXX:-c++}"
 read -ra more_flags <<<"${CXXFLAGS:-}"
+# The second line is not the crate's: without it no function that others could replace is inlined, and each comparison of keys
+# looks at counters that Ullage never reads.
 flags=(-O3 -fPIC -ffunction-sections -fdata-sections -std=c++20 -w -include cstdint
+    -fno-semantic-interposition -DNPERF_CONTEXT -DNIOSTATS_CONTEXT
     -DNDEBUG -DLZ4=1 -DHAVE_ALIGNED_NEW -DHAVE_UINT128_EXTENSION
     -DOS_LINUX -DROCKSDB_PLATFORM_POSIX -DROCKSDB_LIB_IO_POSIX -DROCKSDB_SCHED_GETCPU_PRESENT
     -DROCKSDB_AUXV_GETAUXVAL_PRESENT -DROCKSDB_FALLOCATE_PRESENT -DROCKSDB_RANGESYNC_PRESENT "${more_flags[@]}")

@@ -75,6 +75,33 @@ thread_local! {
     static SCRATCH: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
+/// Appends to a buffer. `postcard::to_extend` does so by an iterator, and a call for each byte of an id.
+struct Appending(Vec<u8>);
+
+impl postcard::ser_flavors::Flavor for Appending {
+    type Output = Vec<u8>;
+
+    #[inline]
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        self.0.push(byte);
+        Ok(())
+    }
+
+    #[inline]
+    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        match bytes {
+            // Most numbers and lengths.
+            [byte] => self.0.push(*byte),
+            _ => self.0.extend_from_slice(bytes),
+        }
+        Ok(())
+    }
+
+    fn finalize(self) -> postcard::Result<Vec<u8>> {
+        Ok(self.0)
+    }
+}
+
 /// `value` in its newest layout: the version byte and postcard. For what only this release reads, and for what is
 /// signed.
 ///
@@ -85,7 +112,7 @@ pub fn encode<T: Versioned>(value: &T) -> Bytes {
     let mut scratch = SCRATCH.take();
     scratch.clear();
     scratch.push(T::VERSION);
-    match postcard::to_extend(value, scratch) {
+    match postcard::serialize_with_flavor(value, Appending(scratch)) {
         Ok(scratch) if scratch.len() > SCRATCH_BYTES_MAX => Bytes::from(scratch),
         Ok(scratch) => {
             let bytes = Bytes::copy_from_slice(&scratch);

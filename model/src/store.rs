@@ -367,7 +367,8 @@ impl<R: Read> Overlay<R> {
     /// All changes, each row once, in the order of columns and keys.
     pub fn into_changes(self) -> Vec<Change> {
         let mut changes = Vec::with_capacity(self.changed_rows());
-        for (column, rows) in Column::ALL.into_iter().zip(self.changed) {
+        let columns = Column::ALL.into_iter().zip(self.changed);
+        for (column, rows) in columns.filter(|(_, rows)| !rows.is_empty()) {
             let change = |(key, value)| Change { column, key, value };
             changes.extend(rows.into_iter().map(change));
         }

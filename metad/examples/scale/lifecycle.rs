@@ -2,9 +2,9 @@
 //! thread, so that every read is counted. Raft, and the leader's rests between steps, are not in the times.
 
 use crate::fakes::{Gateway, Node, ROOT};
-use crate::{disk_bytes, key};
+use crate::key;
+use crate::usage::disk_bytes;
 use bytes::Bytes;
-use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
 use std::cell::Cell;
 use std::error::Error;
 use std::path::Path;
@@ -50,7 +50,7 @@ pub async fn measure(home: &Path, node: Node, gateway: &Gateway) -> Result<(), B
     let now = account::now(&leader.rows, cluster_time(&leader.rows)?)?.ok_or("the node has noted no time")?;
     leader.apply(&set_rules(gateway, now))?;
 
-    println!("\nlifecycle | commands | rows read | deleted rows passed | blocks read | rows written | time");
+    println!("\nlifecycle | commands | rows read | rows written | time");
     let before = disk_bytes(&home)?;
     leader.work_after(1, "the walk")?;
     state.flush()?;
@@ -126,9 +126,6 @@ impl Leader<'_> {
     fn work_after(&mut self, ms: u64, name: &str) -> Result<(), Box<dyn Error>> {
         let to = cluster_time(&self.rows)?.plus(ms);
         self.apply(&Command::Tick { to })?;
-        set_perf_stats(PerfStatsLevel::EnableCount);
-        let mut rocksdb = PerfContext::default();
-        rocksdb.reset();
         self.rows.read.set(0);
         let (began, mut commands, mut written) = (Instant::now(), 0_u64, 0);
         while let Some(step) = self.agenda.next(&self.rows, Day::REAL)? {
@@ -139,10 +136,8 @@ impl Leader<'_> {
             }
         }
         println!(
-            "{name} | {commands} | {} | {} | {} | {written} | {:.1?}",
+            "{name} | {commands} | {} | {written} | {:.1?}",
             self.rows.read.get(),
-            rocksdb.metric(PerfMetric::InternalDeleteSkippedCount),
-            rocksdb.metric(PerfMetric::BlockReadCount),
             began.elapsed(),
         );
         Ok(())

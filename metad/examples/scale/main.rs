@@ -1,5 +1,5 @@
-//! Measures what one more commit, one page of a listing and the node's memory cost at 10^5, 10^6, … objects, and
-//! at the last size what lifecycle rules cost.
+//! Measures what commits, pages of a listing and snapshots cost at 10^5, 10^6, … objects; at the last size also deleting a
+//! tenth of them, a restart, and lifecycle rules.
 //!
 //! `cargo build --release --workspace --locked --example scale && target/release/examples/scale [OBJECTS] [DIRECTORY]`:
 //! up to OBJECTS (default 10^6) in a directory that is made below DIRECTORY and removed. Objects are kept in the FAT,
@@ -8,24 +8,35 @@
 #[path = "../../tests/fakes/mod.rs"]
 mod fakes;
 mod lifecycle;
+mod usage;
 
 use fakes::{Gateway, Node};
 use futures::future::try_join_all;
 use std::error::Error;
-use std::fs;
+use std::ops::Range;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
-use ullage_model::wire::metad::{Answer, ListRequest, MetadError, Query};
+use ullage_model::command::Reply;
+use ullage_model::wire::metad::{Answer, ListRequest, Query};
+
+/// As the binary has it.
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Commits under way at a time.
 const CLIENTS: usize = 256;
-/// Commits between two signs of life of the session: less than its window.
-const ROUND: u64 = 8 * 1024;
-/// Commits and pages that are measured at each size.
-const MEASURED: u64 = 3 * ROUND;
+/// Commits between two signs of life of the session, each of which forgets their outcomes.
+const ROUND: usize = ullage_model::limits::OUTCOMES_PER_RENEWAL / CLIENTS * CLIENTS;
+const FIRST_SIZE: u64 = 100_000;
+/// Pages that are measured at each size.
 const PAGES: u64 = 200;
 const KEYS_PER_PAGE: usize = 1000;
+
+#[derive(Clone, Copy, Debug)]
+enum Work {
+    Put,
+    Delete,
+}
 
 fn main() -> Result<(), Box<dyn Error>> {
     let mut arguments = std::env::args().skip(1);
@@ -39,40 +50,82 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 async fn measure(home: &Path, objects: u64) -> Result<(), Box<dyn Error>> {
-    let node = Node::start(home).await;
+    if objects < FIRST_SIZE {
+        return Err(format!("OBJECTS must be {FIRST_SIZE} at least").into());
+    }
+    let node = start(home).await;
     let gateway = Gateway::open(&node).await;
     println!(
-        "objects | commits/s | CPU per commit | page of {KEYS_PER_PAGE} keys: median | longest | memory | disk"
+        "objects | commits/s | CPU per commit | of that compacting | page of {KEYS_PER_PAGE} keys: median | longest | snapshot | memory | disk"
     );
-    let mut stored = 0;
-    let mut size = 100_000;
-    while size <= objects {
-        while stored < size {
-            stored += round(&node, &gateway, stored).await?;
-        }
-        let (began, cpu) = (Instant::now(), cpu_time());
-        let before = stored;
-        while stored < before + MEASURED {
-            stored += round(&node, &gateway, stored).await?;
-        }
-        let commits = (stored - before) as f64;
-        let (took, cpu) = (began.elapsed().as_secs_f64(), (cpu_time() - cpu).as_secs_f64());
-        let pages = pages(&node, &gateway).await?;
-        println!(
-            "{stored:>9} | {:>6.0} | {:>5.1} µs | {:>5.2} ms | {:>5.2} ms | {} MiB | {} MiB",
-            commits / took,
-            cpu * 1e6 / commits,
-            pages[pages.len() / 2].as_secs_f64() * 1e3,
-            pages[pages.len() - 1].as_secs_f64() * 1e3,
-            resident_mib(),
-            disk_bytes(home)? >> 20,
-        );
-        size *= 10;
+    let (mut stored, mut size) = (0, FIRST_SIZE);
+    while stored < objects {
+        // All of the second half is measured: a compaction takes seconds, and a short run has all of one or none.
+        let half = stored.max(size / 2);
+        commit(&node, &gateway, Work::Put, stored..half).await?;
+        print_row(home, &node, &gateway, Work::Put, half..size).await?;
+        (stored, size) = (size, objects.min(size * 10));
     }
-    if stored == 0 {
-        return Err("OBJECTS must be 100000 at least".into());
-    }
+    print_row(home, &node, &gateway, Work::Delete, stored - stored / 10..stored).await?;
+
+    let began = Instant::now();
+    node.metad.shutdown().await;
+    let stopped = began.elapsed();
+    let node = start(home).await;
+    let gateway = Gateway::open(&node).await;
+    println!(
+        "\nstopped in {stopped:.2?}; first commit {:.2?} after the next start",
+        began.elapsed() - stopped
+    );
     lifecycle::measure(home, node, &gateway).await
+}
+
+/// A node with the memory of `ullage metad`.
+async fn start(home: &Path) -> Node {
+    Node::start_with(home, |config| *config = config.clone().in_its_own_process()).await
+}
+
+/// Does `work` on the objects with these numbers, and prints its line of the table.
+async fn print_row(
+    home: &Path,
+    node: &Node,
+    gateway: &Gateway,
+    work: Work,
+    serials: Range<u64>,
+) -> Result<(), Box<dyn Error>> {
+    let (began, cpu, compacting) = (Instant::now(), usage::cpu_time()?, usage::compaction_time()?);
+    let before = snapshots(node)?;
+    commit(node, gateway, work, serials.clone()).await?;
+    let commits = u32::try_from(serials.end - serials.start)?;
+    let rate = f64::from(commits) / began.elapsed().as_secs_f64();
+    let cpu = (usage::cpu_time()? - cpu) / commits;
+    let compacting = (usage::compaction_time()? - compacting) / commits;
+    let after = snapshots(node)?;
+    let snapshot = (after.1 - before.1).checked_div(after.0 - before.0);
+    let pages = pages(node, gateway).await?;
+    println!(
+        "{work:?} {serials:?} | {rate:.0} | {cpu:.1?} | {compacting:.1?} | {:.2?} | {:.2?} | {} | {} MiB | {} MiB",
+        pages[pages.len() / 2],
+        pages[pages.len() - 1],
+        snapshot.map_or("none".to_owned(), |mean| format!("{mean:.0?}")),
+        usage::resident_mib()?,
+        usage::disk_bytes(home)? >> 20,
+    );
+    Ok(())
+}
+
+/// How many snapshots the node has made, and in what time together.
+fn snapshots(node: &Node) -> Result<(u32, Duration), Box<dyn Error>> {
+    let families = node.registry.gather();
+    let family = families
+        .iter()
+        .find(|it| it.name().ends_with("raft_snapshot_seconds"));
+    let metric = family.and_then(|it| it.get_metric().first());
+    let times = metric.ok_or("snapshots are not counted")?.get_histogram();
+    Ok((
+        times.get_sample_count().try_into()?,
+        Duration::from_secs_f64(times.get_sample_sum()),
+    ))
 }
 
 /// The key of an object: numbers in an order of their own, spread evenly over all keys.
@@ -84,19 +137,34 @@ fn key(serial: u64) -> String {
     format!("{:016x}/an-object-of-ordinary-name", mixed ^ (mixed >> 31))
 }
 
-async fn round(node: &Node, gateway: &Arc<Gateway>, stored: u64) -> Result<u64, Box<dyn Error>> {
-    let clients = (0..CLIENTS as u64).map(|client| async move {
-        for serial in (stored + client..stored + ROUND).step_by(CLIENTS) {
-            gateway.put_inline(node, &key(serial)).await?;
-        }
-        Ok::<(), MetadError>(())
-    });
-    try_join_all(clients)
-        .await
-        .map_err(|error| format!("{error:?}"))?;
-    let renewed = gateway.renew(node, 0).await;
-    renewed.map_err(|error| format!("{error:?}"))?;
-    Ok(ROUND)
+async fn commit(
+    node: &Node,
+    gateway: &Gateway,
+    work: Work,
+    serials: Range<u64>,
+) -> Result<(), Box<dyn Error>> {
+    for first in serials.clone().step_by(ROUND) {
+        let end = serials.end.min(first + ROUND as u64);
+        let clients = (0..CLIENTS as u64).map(|client| async move {
+            for key in (first + client..end).step_by(CLIENTS).map(key) {
+                let reply = match work {
+                    Work::Put => gateway.put_inline(node, &key).await,
+                    Work::Delete => gateway.submit(node, gateway.deletion(&key)).await,
+                };
+                if !matches!(
+                    reply,
+                    Ok(Reply::Stored { .. } | Reply::Deleted { existed: true, .. })
+                ) {
+                    return Err(format!("{work:?} {key}: {reply:?}"));
+                }
+            }
+            Ok(())
+        });
+        try_join_all(clients).await?;
+        let renewed = gateway.renew(node, 0).await;
+        renewed.map_err(|error| format!("{error:?}"))?;
+    }
+    Ok(())
 }
 
 /// How long pages from all over the bucket took, the shortest first.
@@ -125,39 +193,4 @@ async fn pages(node: &Node, gateway: &Gateway) -> Result<Vec<Duration>, Box<dyn 
     }
     took.sort();
     Ok(took)
-}
-
-/// Anonymous resident memory of this process.
-fn resident_mib() -> u64 {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
-    line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok())
-        .map_or(0, |kib| kib / 1024)
-}
-
-/// Processor time this process has used, clients included.
-fn cpu_time() -> Duration {
-    let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
-    let ticks: u64 = fields
-        .skip(11)
-        .take(2)
-        .filter_map(|field| field.parse::<u64>().ok())
-        .sum();
-    // USER_HZ is 100 on Linux.
-    Duration::from_millis(ticks * 10)
-}
-
-fn disk_bytes(directory: &Path) -> std::io::Result<u64> {
-    let mut bytes = 0;
-    for entry in fs::read_dir(directory)? {
-        let entry = entry?;
-        let about = entry.metadata()?;
-        bytes += if about.is_dir() {
-            disk_bytes(&entry.path())?
-        } else {
-            about.len()
-        };
-    }
-    Ok(bytes)
 }

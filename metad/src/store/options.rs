@@ -12,6 +12,13 @@ const LOG_WRITE_BUFFER_BYTES: usize = 16 * 1024 * 1024;
 const STATE_WRITE_BUFFER_BYTES: usize = 32 * 1024 * 1024;
 /// Levels of a column's tables.
 const LEVELS: usize = 7;
+/// Flushed tables of a column of users' keys at which they are compacted, at which writes are slowed, and stopped. About half of
+/// them are tiny: each snapshot flushes twice. These and the next two: docs/decisions/2026-12-19-speed-tried-ideas.md.
+const FLUSHED_TABLES: (i32, i32, i32) = (12, 32, 48);
+/// How many times as large each of its levels is as the one above.
+const LEVEL_GROWTH: f64 = 5.0;
+/// Most bytes of the level that flushed tables go into: about what those have together.
+const BASE_LEVEL_BYTES: u64 = 192 * 1024 * 1024;
 /// A memtable's allocation unit: small, because each of some twenty columns holds at least one.
 const ARENA_BYTES: usize = 128 * 1024;
 /// Inline payloads from this size on go to blob files: below it a pointer would cost as much.
@@ -196,6 +203,17 @@ pub(super) fn is_scanned(column: Column) -> bool {
     !matches!(column, Column::Inline | Column::Outcomes)
 }
 
+/// Users' keys come in any order, so that compacting flushed tables rewrites the whole level below them. By RocksDB's defaults a
+/// row of 10^7 is rewritten 9 to 25 times.
+fn compact_rarely(options: &mut Options) {
+    let (compacted, slowed, stopped) = FLUSHED_TABLES;
+    options.set_level_zero_file_num_compaction_trigger(compacted);
+    options.set_level_zero_slowdown_writes_trigger(slowed);
+    options.set_level_zero_stop_writes_trigger(stopped);
+    options.set_max_bytes_for_level_base(BASE_LEVEL_BYTES);
+    options.set_max_bytes_for_level_multiplier(LEVEL_GROWTH);
+}
+
 /// Column families of the state database.
 pub(super) fn state_columns(budget: &Budget) -> Vec<ColumnFamilyDescriptor> {
     let mut columns = vec![
@@ -213,7 +231,10 @@ pub(super) fn state_columns(budget: &Budget) -> Vec<ColumnFamilyDescriptor> {
         }
         options.set_periodic_compaction_seconds(PERIODIC_COMPACTION_SECONDS);
         // Nearly every command asks these for a row that is not there.
-        if matches!(name, Column::Live | Column::Blobs | Column::Inline) {
+        if matches!(
+            name,
+            Column::Live | Column::Versions | Column::Blobs | Column::Inline
+        ) {
             options.set_memtable_whole_key_filtering(true);
             options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_RATIO);
         }
@@ -224,6 +245,9 @@ pub(super) fn state_columns(budget: &Budget) -> Vec<ColumnFamilyDescriptor> {
             options.set_enable_blob_gc(true);
             options.set_blob_gc_age_cutoff(0.25);
             options.set_blob_gc_force_threshold(0.5);
+        }
+        if matches!(name, Column::Live | Column::Versions) {
+            compact_rarely(&mut options);
         }
         ColumnFamilyDescriptor::new(name.name(), options)
     }));

@@ -59,6 +59,18 @@ pub struct StateWrite {
     pub raft: Vec<(&'static str, Bytes)>,
 }
 
+impl StateWrite {
+    /// Bytes of its batch in RocksDB, or a few more.
+    fn batch_bytes(&self) -> usize {
+        /// A row's type, column and two lengths.
+        const FRAMING_BYTES: usize = 12;
+        let changes = self.changes.iter();
+        let changes = changes.map(|it| it.key.len() + it.value.as_ref().map_or(0, Bytes::len));
+        let raft = self.raft.iter().map(|(name, value)| name.len() + value.len());
+        changes.chain(raft).map(|bytes| bytes + FRAMING_BYTES).sum()
+    }
+}
+
 fn failed(action: &'static str, reason: impl ToString) -> Error {
     Error::Database {
         database: "state",
@@ -163,12 +175,14 @@ impl StateDatabase {
                 return Ok(());
             }
         };
-        let mut batch = WriteBatch::default();
-        for Change { column, key, value } in &write.changes {
-            let family = family(db, column.name())?;
-            match value {
-                Some(value) => batch.put_cf(family, key, value),
-                None => batch.delete_cf(family, key),
+        let mut batch = WriteBatch::with_capacity_bytes(write.batch_bytes());
+        for changes in write.changes.chunk_by(|a, b| a.column == b.column) {
+            let family = family(db, changes[0].column.name())?;
+            for Change { key, value, .. } in changes {
+                match value {
+                    Some(value) => batch.put_cf(family, key, value),
+                    None => batch.delete_cf(family, key),
+                }
             }
         }
         let raft = family(db, RAFT_COLUMN)?;

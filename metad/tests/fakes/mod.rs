@@ -123,10 +123,12 @@ impl Node {
         (config.stale_ms, config.dead_ms) = (200_000, 400_000);
         config.free_mark_bytes = 0;
         config.ballast_bytes = 0;
+        (config.cache_bytes, config.write_buffer_bytes, config.recent_bytes) = (32 << 20, 64 << 20, 1 << 20);
         change(&mut config);
         let registry = Registry::new();
         let clock = Arc::new(clock);
-        let budget = Budget::new(32 << 20, 64 << 20).with_recent_rows(1 << 20);
+        let budget =
+            Budget::new(config.cache_bytes, config.write_buffer_bytes).with_recent_rows(config.recent_bytes);
         let mut random = StdRng::seed_from_u64(7);
         let metad = Metad::start(
             config,

@@ -78,9 +78,9 @@ const KEY_END: [u8; 2] = [0, 1];
 
 /// `key` with 0x00 written as 0x00 0xFF and 0x00 0x01 at its end: whatever follows, order is that of keys.
 fn escaped(key: &str, into: &mut Vec<u8>) {
-    for &byte in key.as_bytes() {
-        into.push(byte);
-        if byte == 0 {
+    for part in key.split_inclusive('\0') {
+        into.extend_from_slice(part.as_bytes());
+        if part.ends_with('\0') {
             into.push(u8::MAX);
         }
     }

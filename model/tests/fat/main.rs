@@ -11,6 +11,7 @@ mod audits;
 mod choice;
 mod class_rules;
 mod cluster;
+mod costs;
 mod epochs;
 mod leases;
 mod lifecycle;
