@@ -8,6 +8,8 @@ DATA ?= ./ullage-data
 CARGO ?= cargo
 FLAGS ?= --release --workspace --locked
 DOCKER ?= docker
+# Which binary is packed: that of `make dist`, or with QUICK=1 that of `make build`.
+PACKED := target/$(if $(QUICK),release,dist)/ullage
 # The tests of one crate are compiled without optimisation, the crate included: in a quarter of the time or less. Those in integration/
 # stand on the crates as the binary has them, and are optimised a little, since they make and check many bytes.
 CRATE_TEST_FLAGS ?= $(FLAGS) --config integration/crate-tests.toml --features ullage-metad/planted-defects
@@ -32,7 +34,7 @@ export JEMALLOC_SYS_WITH_LG_PAGE := 16
 endif
 
 .NOTPARALLEL:
-.PHONY: help run build build-needs test test-tools test-build test-unit test-cluster test-console test-upgrade test-compatibility test-kubernetes lint fmt scripts alerts chart console console-check clippy deny advisories bench package image
+.PHONY: help run build build-needs test test-tools test-build test-unit test-cluster test-console test-upgrade test-compatibility test-kubernetes lint fmt scripts alerts chart console console-check clippy deny advisories bench dist package image
 
 help: ## This list.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "%-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -77,10 +79,14 @@ test-compatibility: build ## Other projects' S3 test suites against a store (SUI
 test-kubernetes: package test-tools ## The Helm chart on a real Kubernetes node, under load: needs Debian and root (not in CI).
 	helm=$$($(SCRIPTS)/helm-tool.sh $(LINT_TOOLS) 4) && integration/kubernetes/run.sh target/kubernetes target/package $$helm $(TOOLS)/venv/bin/python
 
-package: export ULLAGE_REVISION := $(shell git rev-parse --short=12 HEAD 2>/dev/null)
-package: build ## A .deb, a tarball with units and settings, and the files of a container image, into target/package.
-	packaging/package.sh target/release/ullage target/package
-	packaging/image.sh target/release/ullage target/package
+dist: build-needs ## Build the fastest binary, target/dist/ullage: two more builds, with a benchmark between them.
+	$(CARGO) build $(FLAGS) --bin bench
+	CARGO='$(CARGO)' packaging/optimise.sh target/release/bench target/dist/ullage
+
+dist package: export ULLAGE_REVISION := $(shell git rev-parse --short=12 HEAD 2>/dev/null)
+package: $(if $(QUICK),build,dist) ## A .deb, a tarball with units and settings, and the files of a container image, into target/package (QUICK=1: without `make dist`).
+	packaging/package.sh $(PACKED) target/package
+	packaging/image.sh $(PACKED) target/package
 
 image: package ## A container image, ullage:latest and ullage:VERSION (DOCKER=podman or DOCKER=buildah builds it too; packaging/Dockerfile tells of several architectures).
 	version=$$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml) \

@@ -381,7 +381,10 @@ fn run(command: Commands) -> anyhow::Result<()> {
                 rounds,
                 keep: false,
             };
-            let measured = measure_table(&endpoints, &rows, seconds, threads, false)?;
+            let mut measured = measure_table(&endpoints, &rows, seconds, threads, false)?;
+            for row in &mut measured {
+                row.goal = table::cluster_goal(&row.name).map(str::to_owned);
+            }
             finish(&output, Some(&directory), measured)
         }
         Commands::Upkeep {

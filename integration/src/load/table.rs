@@ -75,6 +75,18 @@ pub fn rows(seconds: u64) -> Vec<Row> {
     rows
 }
 
+/// The goal of a cluster in the row of this name, as a ratio to three Garage nodes; most rows have none.
+#[must_use]
+pub fn cluster_goal(name: &str) -> Option<&'static str> {
+    match name {
+        "put-4k" => Some("8 ×"),
+        "get-4k" => Some("5 ×"),
+        "put-1m" => Some("2 ×"),
+        "get-1m" | "get-16m" => Some("1.5 ×"),
+        _ => None,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
