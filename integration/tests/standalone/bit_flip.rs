@@ -89,7 +89,7 @@ async fn a_ruined_vendor_is_read_around_and_its_copies_are_reported() -> anyhow:
     let seed = seed::announce("a_ruined_vendor_is_read_around_and_its_copies_are_reported");
     let mut standalone = Standalone::start_default().await?;
     let (s3, mut objects) = filled(&standalone, seed).await?;
-    // Of so many objects, a few have their first copy at whatever vendor is ruined.
+    // Of so many objects, a few have their first copy at the vendor that holds most.
     for number in 0..60 {
         let key = format!("small-{number}");
         let content = Content::new(seed, &key, 20_000);
@@ -99,8 +99,12 @@ async fn a_ruined_vendor_is_read_around_and_its_copies_are_reported() -> anyhow:
     let admin = Admin::of(&standalone)?;
     let mut random = seed::generator(seed, 2);
     let vendors = admin.vendors()?;
-    let ruined = vendors.first().expect("a vendor");
     let stored = good_copies(&admin, &objects)?;
+    // One that was slow once is passed over for a minute, and may hold next to nothing.
+    let ruined = vendors
+        .iter()
+        .max_by_key(|vendor| stored.iter().filter(|copy| copy.0 == vendor.vendor).count())
+        .expect("a vendor");
     for device in &ruined.devices {
         for segment in layout::segment_files(device.path.as_ref()) {
             ruin(&segment, &mut random)?;
