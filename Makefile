@@ -9,7 +9,7 @@ CARGO ?= cargo
 FLAGS ?= --release --workspace --locked
 DOCKER ?= docker
 # Which binary is packed: that of `make dist`, or with QUICK=1 that of `make build`.
-PACKED := target/$(if $(QUICK),release,dist)/ullage
+PACKED := target/$(if $(filter 1,$(QUICK)),release,dist)/ullage
 # The tests of one crate are compiled without optimisation, the crate included: in a quarter of the time or less. Those in integration/
 # stand on the crates as the binary has them, and are optimised a little, since they make and check many bytes.
 CRATE_TEST_FLAGS ?= $(FLAGS) --config integration/crate-tests.toml --features ullage-metad/planted-defects
@@ -84,7 +84,7 @@ dist: build-needs ## Build the fastest binary, target/dist/ullage: two more buil
 	CARGO='$(CARGO)' packaging/optimise.sh target/release/bench target/dist/ullage
 
 dist package: export ULLAGE_REVISION := $(shell git rev-parse --short=12 HEAD 2>/dev/null)
-package: $(if $(QUICK),build,dist) ## A .deb, a tarball with units and settings, and the files of a container image, into target/package (QUICK=1: without `make dist`).
+package: $(if $(filter 1,$(QUICK)),build,dist) ## A .deb, a tarball with units and settings, and the files of a container image, into target/package (QUICK=1: without `make dist`).
 	packaging/package.sh $(PACKED) target/package
 	packaging/image.sh $(PACKED) target/package
 

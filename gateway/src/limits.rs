@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 use ullage_model::limits::{
-    CHUNK_BYTES_MAX, FRAME_BYTES, INLINE_BYTES_MAX, LEASE_MS, OUTCOMES_PER_RENEWAL, READER_MS, SESSION_MS,
-    SESSION_WINDOW,
+    CHUNK_BYTES_MAX, FRAME_BYTES, INLINE_BYTES_MAX, LEASE_MS, READER_MS, SESSION_MS, SESSION_WINDOW,
 };
 
 /// How long requests may go on after shutdown has begun, unless the configuration says otherwise, in seconds.
@@ -104,8 +103,8 @@ pub const RETRY_PAUSE: (Duration, Duration) = (Duration::from_millis(10), Durati
 /// Times a command is submitted under a new sequence after the old one was abandoned.
 pub const ABANDONED_RETRIES: u32 = 5;
 /// Sequences given out since the metadata service last heard which outcomes are known, that make the session
-/// renew early; and those at which commands wait. The first are fewer than a renewal forgets, or outcomes would pile up under load.
-pub const SEQUENCES_UNTOLD: (u64, u64) = (OUTCOMES_PER_RENEWAL as u64 * 3 / 4, SESSION_WINDOW - 1024);
+/// renew early; and those at which commands wait.
+pub const SEQUENCES_UNTOLD: (u64, u64) = (SESSION_WINDOW / 4, SESSION_WINDOW - 1024);
 /// How often a session gives a sign of life.
 pub const RENEW_EVERY: Duration = Duration::from_millis(SESSION_MS / 3);
 /// A session whose last sign of life was answered so long ago may have ended.

@@ -8,7 +8,8 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_util::io::poll_read_buf;
 
-/// Bytes asked of the operating system while more keep coming: about one frame of HTTP/2.
+/// Bytes asked of the operating system while more keep coming: about one frame of HTTP/2. No connection holds more,
+/// and `ServerLimits` bounds their number.
 const STEP_BYTES: usize = 256 * 1024;
 /// Bytes asked for otherwise. The allocator has so many at hand for each thread; more cost every short message a search under its lock.
 const SHORT_STEP_BYTES: usize = 16 * 1024;

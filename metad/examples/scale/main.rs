@@ -25,8 +25,8 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Commits under way at a time.
 const CLIENTS: usize = 256;
-/// Commits between two signs of life of the session, each of which forgets their outcomes.
-const ROUND: usize = ullage_model::limits::OUTCOMES_PER_RENEWAL / CLIENTS * CLIENTS;
+/// Commits between two signs of life of the session: about as many as a busy gateway has.
+const ROUND: usize = 15 * CLIENTS;
 const FIRST_SIZE: u64 = 100_000;
 /// Pages that are measured at each size.
 const PAGES: u64 = 200;

@@ -94,7 +94,9 @@ impl Window {
 
     /// Sets it.
     pub fn set_own(&self, own: Arc<Reservation>) {
-        self.state().own = Some(own);
+        let mut state = self.state();
+        state.reserved.push(Arc::downgrade(&own));
+        state.own = Some(own);
     }
 
     /// The next segment, when it is there; `None` when none is in flight.

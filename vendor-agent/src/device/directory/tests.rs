@@ -124,7 +124,7 @@ fn piece(seed: u32, bytes: usize) -> (Record, Bytes) {
     (record, content)
 }
 
-/// Puts batches of the given sizes, reading everything after each, and once more after a restart.
+/// Puts batches of the given sizes, reading everything after each, and once more after a restart. Some of them must be bulk.
 fn put_and_read(device: DirectoryDevice, batches: &[&[usize]]) {
     let mut stored: Vec<(Location, Bytes)> = Vec::new();
     let check = |device: &DirectoryDevice, stored: &[(Location, Bytes)]| {
@@ -144,6 +144,8 @@ fn put_and_read(device: DirectoryDevice, batches: &[&[usize]]) {
         stored.extend(durable.locations.into_iter().zip(contents));
         check(&device, &stored);
     }
+    let direct = crate::device::direct::open(&device.path().join(data_dir::DEVICE_MARKER));
+    assert!(lock(&device.staging).was_used() || direct.unwrap().is_none());
     let mut options = device.options.clone();
     options.is_new = false;
     drop(device);
