@@ -13,6 +13,7 @@ use ullage_integration::content::Content;
 use ullage_integration::daemon::{output_within, ready_deadline, ullage};
 use ullage_integration::faults::ruin;
 use ullage_integration::http1::Body;
+use ullage_integration::s3::Request;
 use ullage_integration::{layout, patient, seed, settle};
 
 const BUCKET: &str = "cellar";
@@ -148,6 +149,15 @@ async fn who_has_its_copies_never_fails() -> anyhow::Result<()> {
     }
     let written = writer.await??;
     println!("{written} objects were written, {turn} vendors restarted or drained");
+    // Who holds nothing is not audited, and leases that were taken during a drain do not name the drained vendor.
+    admin.run(&["class", "set", "EVERYWHERE", "--copies", "4"])?;
+    let (s3, content) = (cluster.s3(0), Content::new(seed, "everywhere", BYTES));
+    let headers = [("x-amz-storage-class", "EVERYWHERE")];
+    let request = Request::object("PUT", BUCKET, "everywhere").headers(&headers);
+    settle::until(settle::deadline(), async || {
+        s3.send(&request, Body::Content(content)).await?.expect(200)
+    })
+    .await?;
     for number in 1..=4 {
         let row = settle::until(ready_deadline(), async || {
             let row = standing(&admin, &format!("vendor-{number}"))?;
