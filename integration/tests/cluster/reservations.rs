@@ -19,9 +19,9 @@ const MIB: u64 = 1 << 20;
 /// One chunk of the class STANDARD.
 const CHUNK: u64 = 4 * MIB;
 const HEADER: &str = "x-ullage-reservation";
-/// Enough that three full vendors lack a dozen chunks of what four kept: each has spare room of up to three.
-const RESERVED: &str = "192MiB";
-const RESERVED_BYTES: u64 = 192 * MIB;
+/// Three full vendors lack six chunks or more of what four kept.
+const RESERVED: &str = "128MiB";
+const RESERVED_BYTES: u64 = 128 * MIB;
 /// The life of a reservation whose end is waited for.
 const BRIEF: &str = "10s";
 /// More than all vendors have.
@@ -220,6 +220,8 @@ async fn reserved_room_outlives_a_full_store_and_what_is_lost() -> anyhow::Resul
     refused(&full, 507, "InsufficientStorage")?;
     // It is over by itself, and what it kept is anybody's.
     turns(&admin, &brief, "expired").await?;
+    // Room of what was deleted or moved must not come back when the store is taken for full.
+    cluster.settle(0).await?;
     let (more, full) = others.fill_again(&root).await?;
     ensure!(more >= 2, "{more} objects found room after a reservation of 3");
     refused(&full, 507, "InsufficientStorage")?;
