@@ -1,6 +1,6 @@
 # A small store in one container: three vendors on one disk, S3 at http://127.0.0.1:9000.
 #
-#   make package && docker compose --file packaging/compose.yaml up --detach --wait
+#   make package QUICK=1 && docker compose --file packaging/compose.yaml up --detach --wait
 #   docker compose --file packaging/compose.yaml cp store:/var/lib/ullage/credentials .
 #
 # `credentials` has the keys, as the AWS CLI reads them. Copy the kek beside it away too: without it all is lost.

@@ -40,10 +40,16 @@ train() {
         --rows put-4k,get-4k,head,put-128k,put-1m,get-1m,multipart-256m,list-100k,delete-4k
 }
 
+clean_up() {
+    local code=$?
+    [ "$code" = 0 ] || echo "No binary was made, for the reason above. QUICK=1 packs that of make build instead." >&2
+    rm -rf "$work/counts" "$work/data"
+}
+
 if profdata=$(find_profdata); then
     rm -rf "$work"
     mkdir -p "$work"
-    trap 'rm -rf "$work/counts" "$work/data"' EXIT
+    trap clean_up EXIT
     # Only counts can go straight to a file, no values.
     counts_only=-Cllvm-args=-disable-vp
     echo "1 of 3: building a binary that counts"
