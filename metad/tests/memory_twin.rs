@@ -286,6 +286,25 @@ fn the_state_behaves_like_the_database() {
 }
 
 #[test]
+fn a_checkpoint_has_the_last_write_though_other_columns_are_being_flushed() {
+    let home = tempfile::tempdir().unwrap();
+    let budget = Budget::new(8 << 20, 4 << 20);
+    let states = States::open(home.path(), &budget, Steps::default(), RAFT_ROWS).unwrap();
+    let beyond_the_budget = [Change {
+        column: Column::Live,
+        key: Bytes::from_static(b"key"),
+        value: Some(Bytes::from(vec![7; 8 << 20])),
+    }];
+    for number in 1..=4_u64 {
+        write(&states, 0, &beyond_the_budget);
+        // Sets off a flush of what came before it.
+        write(&states, number, &[]);
+        let made = states.checkpoint().unwrap();
+        assert_eq!(made.raft_rows()[0].as_deref(), Some(&number.to_be_bytes()[..]));
+    }
+}
+
+#[test]
 fn a_crash_leaves_the_state_of_the_last_flush() {
     let check = |acts: Vec<StateAct>| {
         let home = tempfile::tempdir().unwrap();

@@ -123,7 +123,7 @@ impl LogTrimmer {
         }
         // The checkpoint flushes while apply stands still: flush most of it before.
         let state = self.states.current();
-        offload(self.states.blocks(), move || state.flush()).await??;
+        offload(self.states.blocks(), move || state.flush_once()).await??;
         self.raft.trigger().snapshot().await.map_err(stopped)?;
         Ok(true)
     }

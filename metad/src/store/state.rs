@@ -210,11 +210,38 @@ impl StateDatabase {
         Ok(found.map(Bytes::from))
     }
 
-    /// Brings everything written so far to disk, all columns together. Blocks for as long as that takes.
+    /// Brings everything written so far to disk, all columns together. Blocks for as long as that takes, which has no
+    /// bound while others go on writing.
     ///
     /// # Errors
     /// When it fails.
     pub fn flush(&self) -> Result<(), Error> {
+        self.flush_once()?;
+        while self.is_flushing()? {
+            self.flush_once()?;
+        }
+        Ok(())
+    }
+
+    fn is_flushing(&self) -> Result<bool, Error> {
+        let Medium::Rocks(db) = &self.medium else {
+            return Ok(false);
+        };
+        for name in Column::ALL.into_iter().map(Column::name).chain([RAFT_COLUMN]) {
+            let waiting = db.property_int_value_cf(family(db, name)?, properties::NUM_IMMUTABLE_MEM_TABLE);
+            if waiting.map_err(|error| failed("inspect", error))? > Some(0) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Begins a flush and waits for it, or only for an earlier one that is under way: RocksDB 11.8 mixes up which memtable
+    /// of which column it waits for (`DBImpl::AtomicFlushMemTables`). What is on disk is whole either way.
+    ///
+    /// # Errors
+    /// When it fails.
+    pub fn flush_once(&self) -> Result<(), Error> {
         let db = match &self.medium {
             Medium::Rocks(db) => db,
             Medium::Memory(state) => {
@@ -260,7 +287,7 @@ impl StateDatabase {
             let nothing_else = deletions > entries - entries / 4;
             if deletions >= DELETIONS_AMONG_ROWS_MAX || (deletions >= DELETIONS_IN_MEMORY_MAX && nothing_else)
             {
-                self.flush()?;
+                self.flush_once()?;
                 return Ok(true);
             }
         }
@@ -272,6 +299,7 @@ impl StateDatabase {
         let Medium::Rocks(db) = &self.medium else {
             return Err(failed("checkpoint", "it lies in memory"));
         };
+        self.flush()?;
         let checkpoint = Checkpoint::new(db).map_err(|error| failed("checkpoint", error))?;
         checkpoint
             .create_checkpoint(path)
