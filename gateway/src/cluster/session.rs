@@ -17,7 +17,8 @@ use crate::environment::{Clock, Randomness};
 use crate::error::Error;
 use crate::kek::Kek;
 use crate::limits::{
-    ABANDONED_RETRIES, LEFTOVERS_MAX, NO_ROOM_KEPT, RESOLVE_PATIENCE, RETRY_PAUSE, SUBMIT_PATIENCE,
+    ABANDONED_RETRIES, LEFTOVERS_MAX, NO_ROOM_KEPT, OUTDATED_CHOICE_RETRIES, RESOLVE_PATIENCE, RETRY_PAUSE,
+    SUBMIT_PATIENCE,
 };
 use crate::metrics::Metrics;
 use std::collections::{BTreeMap, BTreeSet};
@@ -444,6 +445,7 @@ impl Session {
         let least_bytes = room_bound(class.chunk_bytes, class.pieces);
         let far = self.context.paths.too_far(class);
         let mut patience = Patience::new(&*self.context.clock, SUBMIT_PATIENCE);
+        let mut outdated = 0;
         loop {
             let sequence = self.sequences.take(&self.wake).await;
             let room = AllocateRequest {
@@ -464,6 +466,11 @@ impl Session {
             };
             match asked.await {
                 Ok(fat) => return Ok(fat),
+                Err(MetadError::Refused(rejection))
+                    if is_outdated_choice(&rejection) && outdated < OUTDATED_CHOICE_RETRIES =>
+                {
+                    outdated += 1;
+                }
                 Err(MetadError::Refused(rejection)) => return Err(self.refused(rejection)),
                 Err(MetadError::Unknown(reason)) => {
                     // The lease may be there, but its grants were lost with the answer.
@@ -492,6 +499,12 @@ impl Session {
             Err(error) => Err(error),
         }
     }
+}
+
+/// Whether room was refused because a vendor or the class changed between the leader's choice and its command: it chooses
+/// only what the rules allow. Asked again, under a new sequence, it chooses anew.
+fn is_outdated_choice(rejection: &Rejection) -> bool {
+    matches!(rejection, Rejection::Placement(_) | Rejection::NoRoom { .. })
 }
 
 /// Why there is no room for `class`, where vendors that are too `far` away were left out.

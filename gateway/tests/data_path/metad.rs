@@ -401,6 +401,7 @@ impl Metad {
         reserved: Option<(ReservationId, UserId)>,
     ) -> Result<ProvisionalFat, MetadError> {
         let rows = self.choose(&request, reserved)?;
+        self.outdate(&rows);
         let (class, duration_ms) = (request.class.clone(), LEASE_MS);
         let allocate = match reserved {
             Some((reservation, user)) => SessionCommand::AllocateReserved {
@@ -444,7 +445,10 @@ impl Metad {
                     rows: rows.into_iter().map(row).collect(),
                 })
             }
-            Reply::Refused(Rejection::NoRoom { .. } | Rejection::Placement(_)) => {
+            // The real leader would not have proposed what the table as it stands does not allow.
+            Reply::Refused(Rejection::NoRoom { .. } | Rejection::Placement(_))
+                if self.choose(&request, reserved)? == rows =>
+            {
                 Err(MetadError::NoRoom("the test's cluster is full".to_owned()))
             }
             Reply::Refused(rejection) => Err(MetadError::Refused(rejection)),
@@ -546,6 +550,7 @@ impl MetadClient for Metad {
             };
             spread::choose_new(rows, &class, wanted, search).unwrap()
         });
+        self.outdate(&chosen.rows);
         let command = SessionCommand::Reserve {
             new,
             rows: chosen.rows,

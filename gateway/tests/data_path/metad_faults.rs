@@ -4,6 +4,8 @@ use super::Metad;
 use std::collections::VecDeque;
 use std::time::Duration;
 use ullage_model::command::{Command, Reply, SessionCommand};
+use ullage_model::fat::choice::ChosenRows;
+use ullage_model::fat::rows::VendorState;
 use ullage_model::namespace::rows::Quota;
 
 #[derive(Clone, Debug, Default)]
@@ -20,6 +22,8 @@ pub struct MetadFaults {
     pub stale_creates: u32,
     /// So many times the bucket's settings change just before a body or a copy gets visible there.
     pub settings_changes: u32,
+    /// So many times a vendor turns stale just after its room was chosen.
+    pub stale_after_choice: u32,
     /// What becomes of the next finalizes, one after the other.
     pub finalizes: VecDeque<Loss>,
     /// Of 100 resolves, so many find no leader.
@@ -42,6 +46,20 @@ pub enum Loss {
 }
 
 impl Metad {
+    /// Turns the first of the vendors whose room was chosen stale, if that is to happen.
+    pub(super) fn outdate(&self, chosen: &ChosenRows) {
+        let mut faults = self.faults.lock().unwrap();
+        if faults.stale_after_choice == 0 {
+            return;
+        }
+        faults.stale_after_choice -= 1;
+        let (vendor, state) = (chosen[0].0, VendorState::Stale);
+        assert_eq!(
+            self.command(&Command::SetVendorState { vendor, state }),
+            Reply::Done
+        );
+    }
+
     /// Changes the settings of the bucket that the command is about, if that is to happen.
     pub(super) fn change_settings(&self, command: &SessionCommand) {
         let target = match command {

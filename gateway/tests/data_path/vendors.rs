@@ -2,13 +2,16 @@
 
 use super::CHUNK;
 use super::agents::{Fault, WRITE_FAULTS};
-use super::harness::{Harness, Setup};
+use super::harness::{Harness, ROOT, Setup};
 use crate::agents::Agents;
-use crate::metad::Metad;
+use crate::metad::{Metad, MetadFaults};
 use std::sync::Arc;
 use std::time::Duration;
+use ullage_gateway::data::store::Reserve;
 use ullage_gateway::error::Error;
 use ullage_model::command::Command;
+use ullage_model::fat::query;
+use ullage_model::fat::rows::VendorState;
 use ullage_model::ids::VendorId;
 
 #[tokio::test(start_paused = true)]
@@ -203,4 +206,44 @@ async fn a_vendor_that_is_removed_costs_one_try_at_most() {
         }
     }
     assert_eq!(refused.len(), 1, "{refused:?}");
+}
+
+async fn two_turn_stale_when_chosen() -> Harness {
+    let harness = Harness::new(Setup::default()).await;
+    harness.metad.set_faults(MetadFaults {
+        stale_after_choice: 2,
+        ..MetadFaults::default()
+    });
+    harness
+}
+
+fn stale_vendors(harness: &Harness) -> usize {
+    let vendors = harness.metad.read(|rows| query::vendor_rows(rows).unwrap());
+    vendors
+        .iter()
+        .filter(|row| row.state == VendorState::Stale)
+        .count()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_vendor_that_turns_stale_just_after_it_was_chosen_fails_no_write() {
+    let harness = two_turn_stale_when_chosen().await;
+    let body = harness.body(2 * CHUNK);
+    harness.put("key", &body).await.unwrap();
+    assert_eq!(stale_vendors(&harness), 2);
+    assert_eq!(harness.get("key").await.unwrap().unwrap(), body);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_vendor_that_turns_stale_just_after_it_was_chosen_fails_no_reservation() {
+    let harness = two_turn_stale_when_chosen().await;
+    let reserve = Reserve {
+        owner: ROOT.user,
+        class: "STANDARD".to_owned(),
+        bytes: 16 * CHUNK,
+        max_price: None,
+        life_ms: 3_600_000,
+    };
+    harness.store.reserve(reserve).await.unwrap();
+    assert_eq!(stale_vendors(&harness), 2);
 }

@@ -1,8 +1,8 @@
 //! Asking for room to be kept for a user.
 
-use super::{Patience, Session, but_for_far};
+use super::{Patience, Session, but_for_far, is_outdated_choice};
 use crate::error::Error;
-use crate::limits::SUBMIT_PATIENCE;
+use crate::limits::{OUTDATED_CHOICE_RETRIES, SUBMIT_PATIENCE};
 use ullage_model::command::Reply;
 use ullage_model::fat::reservation::NewReservation;
 use ullage_model::ids::ReservationId;
@@ -13,7 +13,28 @@ impl Session {
     ///
     /// # Errors
     /// `NoRoom` when there is not so much; refusals; or that the metadata service does not answer.
-    pub async fn reserve(&self, mut new: NewReservation) -> Result<ReservationId, Error> {
+    pub async fn reserve(&self, new: NewReservation) -> Result<ReservationId, Error> {
+        let mut outdated = 0;
+        loop {
+            match self.reserve_once(new.clone()).await? {
+                Reply::Reservation(reservation) => return Ok(reservation),
+                Reply::Refused(rejection)
+                    if is_outdated_choice(&rejection) && outdated < OUTDATED_CHOICE_RETRIES =>
+                {
+                    outdated += 1;
+                }
+                Reply::Refused(rejection) => return Err(self.refused(rejection)),
+                // It was never decided, and never will be.
+                Reply::Abandoned => {
+                    return Err(Error::Unavailable("the reservation was not made".to_owned()));
+                }
+                _ => return Err(Error::UnexpectedAnswer("reserve")),
+            }
+        }
+    }
+
+    /// The outcome of asking under one sequence.
+    async fn reserve_once(&self, mut new: NewReservation) -> Result<Reply, Error> {
         let view = self.view();
         let class = view.classes.get(&new.class);
         let far = class.map_or_else(Vec::new, |class| self.context.paths.too_far(class));
@@ -46,12 +67,6 @@ impl Session {
                 Err(error) => return Err(error.into()),
             }
         };
-        match reply {
-            Reply::Reservation(reservation) => Ok(reservation),
-            Reply::Refused(rejection) => Err(self.refused(rejection)),
-            // It was never decided, and never will be.
-            Reply::Abandoned => Err(Error::Unavailable("the reservation was not made".to_owned())),
-            _ => Err(Error::UnexpectedAnswer("reserve")),
-        }
+        Ok(reply)
     }
 }

@@ -126,10 +126,16 @@ fn of_rejection(rejection: &Rejection) -> S3Error {
             "The source of the copy kept changing while it was copied. Try again.",
         ),
         // Nothing was done: the copies lie where the rule of a moment ago wanted them.
-        Rejection::Placement(_) => S3Error::new(
-            ErrorCode::ServiceUnavailable,
-            "The placement rules of the storage class changed while the object was stored. Try again.",
-        ),
+        Rejection::Placement(reason) => {
+            warn!(
+                reason,
+                "the copies of an object do not keep the rule of its class"
+            );
+            S3Error::new(
+                ErrorCode::ServiceUnavailable,
+                "The storage class or one of its vendors changed while the object was stored. Try again.",
+            )
+        }
         // Where bytes are copied without being read, that is the case in which they are read after all.
         Rejection::TooManyExtents => S3Error::new(
             ErrorCode::InvalidRequest,
