@@ -9,10 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use ullage_gateway::data::store::Reserve;
 use ullage_gateway::error::Error;
+use ullage_gateway::limits::OUTDATED_CHOICE_RETRIES;
 use ullage_model::command::Command;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::ids::VendorId;
+use ullage_model::rejection::Rejection;
 
 #[tokio::test(start_paused = true)]
 async fn every_fault_of_a_vendor_is_worked_around_within_the_request() {
@@ -208,35 +210,29 @@ async fn a_vendor_that_is_removed_costs_one_try_at_most() {
     assert_eq!(refused.len(), 1, "{refused:?}");
 }
 
-async fn two_turn_stale_when_chosen() -> Harness {
-    let harness = Harness::new(Setup::default()).await;
+/// Eight vendors, of which `stale_after_choice` turn stale, each just after the leader has chosen it.
+async fn with_outdated_choices(stale_after_choice: u32) -> Harness {
+    let harness = Harness::new(Setup {
+        vendors: 8,
+        ..Setup::default()
+    })
+    .await;
     harness.metad.set_faults(MetadFaults {
-        stale_after_choice: 2,
+        stale_after_choice,
         ..MetadFaults::default()
     });
     harness
 }
 
-fn stale_vendors(harness: &Harness) -> usize {
+fn stale_vendors(harness: &Harness) -> u32 {
     let vendors = harness.metad.read(|rows| query::vendor_rows(rows).unwrap());
     vendors
         .iter()
         .filter(|row| row.state == VendorState::Stale)
-        .count()
+        .count() as u32
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_vendor_that_turns_stale_just_after_it_was_chosen_fails_no_write() {
-    let harness = two_turn_stale_when_chosen().await;
-    let body = harness.body(2 * CHUNK);
-    harness.put("key", &body).await.unwrap();
-    assert_eq!(stale_vendors(&harness), 2);
-    assert_eq!(harness.get("key").await.unwrap().unwrap(), body);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_vendor_that_turns_stale_just_after_it_was_chosen_fails_no_reservation() {
-    let harness = two_turn_stale_when_chosen().await;
+async fn reserve(harness: &Harness) -> Result<(), Error> {
     let reserve = Reserve {
         owner: ROOT.user,
         class: "STANDARD".to_owned(),
@@ -244,6 +240,40 @@ async fn a_vendor_that_turns_stale_just_after_it_was_chosen_fails_no_reservation
         max_price: None,
         life_ms: 3_600_000,
     };
-    harness.store.reserve(reserve).await.unwrap();
-    assert_eq!(stale_vendors(&harness), 2);
+    harness.store.reserve(reserve).await.map(drop)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_vendor_that_turns_stale_just_after_it_was_chosen_fails_no_write() {
+    let harness = with_outdated_choices(OUTDATED_CHOICE_RETRIES).await;
+    let body = harness.body(2 * CHUNK);
+    harness.put("key", &body).await.unwrap();
+    assert_eq!(stale_vendors(&harness), OUTDATED_CHOICE_RETRIES);
+    assert_eq!(harness.get("key").await.unwrap().unwrap(), body);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_vendor_that_turns_stale_just_after_it_was_chosen_fails_no_reservation() {
+    let harness = with_outdated_choices(OUTDATED_CHOICE_RETRIES).await;
+    reserve(&harness).await.unwrap();
+    assert_eq!(stale_vendors(&harness), OUTDATED_CHOICE_RETRIES);
+}
+
+#[tokio::test(start_paused = true)]
+async fn room_is_not_asked_for_again_without_end() {
+    let harness = with_outdated_choices(u32::MAX).await;
+    let put = harness.put("key", &harness.body(CHUNK)).await;
+    assert!(
+        matches!(put, Err(Error::Rejected(Rejection::Placement(_)))),
+        "{put:?}"
+    );
+    assert_eq!(stale_vendors(&harness), OUTDATED_CHOICE_RETRIES + 1);
+
+    let harness = with_outdated_choices(u32::MAX).await;
+    let reserved = reserve(&harness).await;
+    assert!(
+        matches!(reserved, Err(Error::Rejected(Rejection::Placement(_)))),
+        "{reserved:?}"
+    );
+    assert_eq!(stale_vendors(&harness), OUTDATED_CHOICE_RETRIES + 1);
 }
