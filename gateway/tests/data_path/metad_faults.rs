@@ -3,10 +3,12 @@
 use super::Metad;
 use std::collections::VecDeque;
 use std::time::Duration;
+use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::{Command, Reply, SessionCommand};
 use ullage_model::fat::choice::ChosenRows;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::namespace::rows::Quota;
+use ullage_model::wire::chunk::PublicKey;
 
 #[derive(Clone, Debug, Default)]
 pub struct MetadFaults {
@@ -46,6 +48,21 @@ pub enum Loss {
 }
 
 impl Metad {
+    /// Raises the cluster to the newest format level.
+    pub fn finalize_upgrade(&self) {
+        for command in [
+            Command::SetMember {
+                node: 1,
+                address: "here:9310".to_owned(),
+                issuer: PublicKey([1; 32]),
+                format_level: FORMAT_LEVEL,
+            },
+            Command::RaiseFormat { to: FORMAT_LEVEL },
+        ] {
+            assert_eq!(self.command(&command), Reply::Done);
+        }
+    }
+
     /// Turns the first of the vendors whose room was chosen stale, if that is to happen.
     pub(super) fn outdate(&self, chosen: &ChosenRows) {
         let mut faults = self.faults.lock().unwrap();

@@ -217,6 +217,7 @@ async fn with_outdated_choices(stale_after_choice: u32) -> Harness {
         ..Setup::default()
     })
     .await;
+    harness.metad.finalize_upgrade();
     harness.metad.set_faults(MetadFaults {
         stale_after_choice,
         ..MetadFaults::default()

@@ -165,7 +165,7 @@ impl Gateway {
     /// One whose cluster is at the newest format level.
     async fn start_upgraded() -> Self {
         let gateway = Self::start().await;
-        upgraded::finalize(&gateway.metad);
+        gateway.metad.finalize_upgrade();
         gateway
     }
 

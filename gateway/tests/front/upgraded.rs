@@ -3,11 +3,9 @@
 use super::metad::Metad;
 use std::sync::Arc;
 use ullage_gateway::cluster::metad_client::{Answered, BackupBytes, MetadClient};
-use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::{Command, Reply};
 use ullage_model::fat::query;
 use ullage_model::ids::SessionId;
-use ullage_model::wire::chunk::PublicKey;
 use ullage_model::wire::enrol::{InviteReply, InviteRequest};
 use ullage_model::wire::members::{MembersReply, MembersRequest};
 use ullage_model::wire::metad::{
@@ -16,21 +14,6 @@ use ullage_model::wire::metad::{
     StatusReply, SubmitReply, SubmitRequest,
 };
 use ullage_model::wire::upkeep::UpkeepReply;
-
-/// Finalizes the upgrade of a cluster.
-pub fn finalize(metad: &Metad) {
-    for command in [
-        Command::SetMember {
-            node: 1,
-            address: "here:9310".to_owned(),
-            issuer: PublicKey([1; 32]),
-            format_level: FORMAT_LEVEL,
-        },
-        Command::RaiseFormat { to: FORMAT_LEVEL },
-    ] {
-        assert_eq!(metad.command(&command), Reply::Done);
-    }
-}
 
 /// The service itself, and that.
 #[derive(Debug)]

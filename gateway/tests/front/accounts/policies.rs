@@ -246,7 +246,7 @@ async fn what_older_gateways_cannot_read_waits_for_the_upgrade() {
                 .expect(status);
         }
         if status == 501 {
-            crate::upgraded::finalize(&gateway.metad);
+            gateway.metad.finalize_upgrade();
         }
     }
 }

@@ -175,7 +175,7 @@ async fn a_user_of_before_the_upgrade_keeps_its_rights_and_gains_none() {
         .await
         .expect(409);
 
-    crate::upgraded::finalize(&gateway.metad);
+    gateway.metad.finalize_upgrade();
     old.fails("CreateUser UserName=eve", "AccessDenied").await;
     assert_eq!(root.does("ListUsers").await.elements("UserName"), ["Jo Doe"]);
     assert_eq!(

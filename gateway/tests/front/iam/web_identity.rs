@@ -93,7 +93,7 @@ async fn an_id_token_counts_if_operator_account_and_role_all_agree() {
     let issuer = Issuer::start(&unlisted.url).await;
     let listed = ["/", "/moved", "/split"].map(|path| format!("{}{path}", issuer.url));
     let gateway = Gateway::start_set(|settings| settings.oidc_issuers = listed.to_vec()).await;
-    crate::upgraded::finalize(&gateway.metad);
+    gateway.metad.finalize_upgrade();
     let root = Keys::root(&gateway);
     let name = issuer.url.trim_start_matches("http://");
     let trust = json!({
