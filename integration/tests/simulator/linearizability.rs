@@ -2,9 +2,10 @@
 //! between its call and its answer. An operation without an answer may have happened at any later time, or never.
 //!
 //! The search is Wing and Gong's with Lowe's memory: depth first over the operations that may come next, never
-//! twice from the same set of done operations and value.
+//! twice from the same set of done operations and value. Nor from one that only has used up more of the operations without
+//! an answer: they need never happen, and trying each set of them would take exponential time.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fmt;
 
 /// A value, by a number that no two writes share.
@@ -147,6 +148,14 @@ impl Set {
         more.0[place / 64] |= 1 << (place % 64);
         more
     }
+
+    fn is_within(&self, other: &Self) -> bool {
+        self.0.iter().zip(&other.0).all(|(own, other)| own & !other == 0)
+    }
+
+    fn len(&self) -> usize {
+        self.0.iter().map(|word| word.count_ones() as usize).sum()
+    }
 }
 
 /// Checks the history of one key, which starts as `first`.
@@ -160,32 +169,38 @@ pub fn check(operations: &[Operation], first: Option<Value>) -> Result<(), Viola
         .filter(|operation| operation.action != Action::Nothing)
         .collect();
     operations.sort_by_key(|operation| (operation.called, operation.end(), operation.client));
-    let answered = operations.iter().filter(|operation| !operation.is_open()).count();
-    let mut seen = BTreeSet::new();
-    let mut paths = vec![(Set::of(operations.len()), first, 0, 0)];
+    let all_answered = operations.iter().filter(|operation| !operation.is_open()).count();
+    // By the answered operations that are done and the value: with which open ones the search has been there.
+    let mut seen: BTreeMap<(Set, Option<Value>), Vec<Set>> = BTreeMap::new();
+    let none = Set::of(operations.len());
+    let mut paths = vec![(none.clone(), none, first)];
     let mut most = 0;
-    while let Some((done, value, answered_done, count)) = paths.pop() {
-        most = most.max(count);
-        if answered_done == answered {
+    while let Some((answered, open, value)) = paths.pop() {
+        most = most.max(answered.len() + open.len());
+        if answered.len() == all_answered {
             return Ok(());
         }
         // Whoever is first must have been called before anybody who is left was answered.
-        let left = || (0..operations.len()).filter(|&place| !done.has(place));
-        let Some(limit) = left().map(|place| operations[place].end()).min() else {
-            return Ok(());
-        };
-        for place in left() {
+        let left = || (0..operations.len()).filter(|&place| !answered.has(place) && !open.has(place));
+        let limit = left().map(|place| operations[place].end()).min();
+        let mut next: Vec<usize> = left()
+            .take_while(|&place| Some(operations[place].called) <= limit)
+            .collect();
+        // Answered ones go on top, so that a place is reached with few open ones first.
+        next.sort_by_key(|&place| !operations[place].is_open());
+        for place in next {
             let operation = &operations[place];
-            if operation.called > limit {
-                break;
-            }
             let Some(after) = operation.apply(value) else {
                 continue;
             };
-            let more = done.with(place);
-            if seen.insert((more.clone(), after)) {
-                let answered_done = answered_done + usize::from(!operation.is_open());
-                paths.push((more, after, answered_done, count + 1));
+            let (answered, open) = match operation.is_open() {
+                true => (answered.clone(), open.with(place)),
+                false => (answered.with(place), open.clone()),
+            };
+            let before = seen.entry((answered.clone(), after)).or_default();
+            if !before.iter().any(|fewer| fewer.is_within(&open)) {
+                before.push(open.clone());
+                paths.push((answered, open, after));
             }
         }
     }
@@ -331,5 +346,17 @@ mod tests {
             }
         }
         assert!(check(&history, None).is_ok());
+    }
+
+    #[test]
+    fn a_violation_behind_many_open_writes_is_found_quickly() {
+        let history = |seen: [Value; 3]| {
+            let open = (1..=60).map(|value| at(0, value, 0, write(value, None)));
+            let read = |(time, value)| at(1, time, time + 1, Action::Read(Some(value)));
+            open.chain([100, 110, 120].into_iter().zip(seen).map(read))
+                .collect::<Vec<_>>()
+        };
+        assert!(check(&history([7, 3, 60]), None).is_ok());
+        assert!(check(&history([7, 3, 7]), None).is_err());
     }
 }
