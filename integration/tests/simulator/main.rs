@@ -38,7 +38,7 @@ mod watch;
 use cluster::ClusterScenario;
 use driver::Driver;
 use history::History;
-use plan::{Defect, Plan, Shape};
+use plan::{Defect, Fault, Plan, Shape};
 use process::Ended;
 use raft::RaftScenario;
 use stage::Stage;
@@ -88,6 +88,9 @@ fn simulate(plan: &Plan, print: Option<Level>) {
             panic!("seed {}: {error:#}", plan.seed);
         }
     };
+    if (plan.events.iter()).any(|event| matches!(event.fault, Fault::DeviceLoss(_))) {
+        watch::forgive_lost_device();
+    }
     let kept = watch::take_kept();
     assert_eq!(watch::panics(), Vec::<String>::new(), "a task panicked");
     assert_eq!(kept.errors, Vec::<String>::new(), "a person must look");

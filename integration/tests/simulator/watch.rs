@@ -47,6 +47,13 @@ pub fn forgive_gateways() {
     KEPT.with_borrow_mut(|kept| kept.errors.retain(|line| !line.contains(" ullage_gateway::")));
 }
 
+/// Forgets that a vendor called for somebody because a device is gone: it is right to, where the plan took one away. It does so
+/// only if its index, as of the last flush, has pieces there.
+pub fn forgive_lost_device() {
+    let says_so = |line: &String| line.contains(" ullage_vendor_agent::lost message=devices are gone");
+    KEPT.with_borrow_mut(|kept| kept.errors.retain(|line| !says_so(line)));
+}
+
 /// Takes what this thread's subscriber kept.
 pub fn take_kept() -> Kept {
     KEPT.take()
