@@ -84,11 +84,11 @@ dist: build-needs ## Build the fastest binary, target/dist/ullage: two more buil
 	CARGO='$(CARGO)' packaging/optimise.sh target/release/bench target/dist/ullage
 
 dist package: export ULLAGE_REVISION := $(shell git rev-parse --short=12 HEAD 2>/dev/null)
-package: $(if $(filter 1,$(QUICK)),build,dist) ## A .deb, a tarball with units and settings, and the files of a container image, into target/package (QUICK=1: without `make dist`).
+package: $(if $(filter 1,$(QUICK)),build,dist) ## A .deb, a tarball with units and settings, and the files of a container image, into target/package (of `make dist`; with QUICK=1 of `make build`).
 	packaging/package.sh $(PACKED) target/package
 	packaging/image.sh $(PACKED) target/package
 
-image: package ## A container image, ullage:latest and ullage:VERSION (DOCKER=podman or DOCKER=buildah builds it too; packaging/Dockerfile tells of several architectures).
+image: package ## A container image, ullage:latest and ullage:VERSION (QUICK=1 as above; DOCKER=podman or DOCKER=buildah builds it too; packaging/Dockerfile tells of several architectures).
 	version=$$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml) \
 		&& $(DOCKER) build --file packaging/Dockerfile --tag ullage --tag "ullage:$$version" target/package
 
