@@ -3,7 +3,7 @@
 use super::access::{root, send_as, user};
 use super::client::Answer;
 use super::metad::MetadFaults;
-use super::{Gateway, upgraded, website};
+use super::{Gateway, website};
 use serde_json::json;
 use std::time::{Duration, Instant};
 use ullage_gateway::api::s3::checksum::{Checksum, ChecksumAlgorithm};
