@@ -20,6 +20,7 @@ use openraft::{Raft, RaftMetrics, ServerState};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tokio::sync::oneshot;
 use ullage_model::fat::query;
 use ullage_transport::identity::{Identity, Peer};
 
@@ -108,7 +109,17 @@ impl Core {
     /// Whether this node has ever voted or been given an entry.
     pub(super) async fn initialised(&self) -> Result<bool, Error> {
         // An attempt to restore may have been interrupted when its vote was there and nothing else.
-        Ok(self.restored().is_none() && self.raft.is_initialized().await.map_err(stopped)?)
+        if self.restored().is_some() {
+            return Ok(false);
+        }
+        // Not `Raft::is_initialized`, which logs an error when whoever asked has gone meanwhile.
+        let (tell, told) = oneshot::channel();
+        let asked = self.raft.external_request(move |state| {
+            let begun = state.log_ids.last().is_some() || state.vote_ref().leader_id.term != 0;
+            tell.send(begun).ok();
+        });
+        asked.await.map_err(stopped)?;
+        told.await.map_err(stopped)
     }
 
     /// Durably makes this node one of `cluster`.
