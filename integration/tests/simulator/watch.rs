@@ -50,7 +50,8 @@ pub fn forgive_gateways() {
 /// Forgets that a vendor called for somebody because a device is gone: it is right to, where the plan took one away. It does so
 /// only if its index, as of the last flush, has pieces there.
 pub fn forgive_lost_device() {
-    let says_so = |line: &String| line.contains(" ullage_vendor_agent::lost message=devices are gone");
+    // It is always the first that is taken.
+    let says_so = |line: &String| line.contains("their copies are reported lost devices={DeviceId(1)} ");
     KEPT.with_borrow_mut(|kept| kept.errors.retain(|line| !says_so(line)));
 }
 
