@@ -47,8 +47,7 @@ pub fn forgive_gateways() {
     KEPT.with_borrow_mut(|kept| kept.errors.retain(|line| !line.contains(" ullage_gateway::")));
 }
 
-/// Forgets that a vendor called for somebody because a device is gone: it is right to, where the plan took one away. It does so
-/// only if its index, as of the last flush, has pieces there.
+/// Forgets that a vendor called for somebody because a device is gone: it is right to, where the plan took one away.
 pub fn forgive_lost_device() {
     // It is always the first that is taken.
     let says_so = |line: &String| line.contains("their copies are reported lost devices={DeviceId(1)} ");
