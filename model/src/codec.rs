@@ -11,7 +11,7 @@ use std::cell::Cell;
 
 /// Greatest format level that this release knows: of layouts, and of the behaviour of `decide`. docs/formats.md
 /// names what each level brought.
-pub const FORMAT_LEVEL: u32 = 6;
+pub const FORMAT_LEVEL: u32 = 7;
 
 /// A value with a version of its own layout.
 pub trait Versioned: Serialize + DeserializeOwned {
