@@ -35,3 +35,20 @@ need() {
         return 1
     fi
 }
+
+# Installs conda-forge packages into PREFIX, with their programs in PREFIX/bin: conda_install PREFIX NAME=VERSION...
+# Does nothing if PREFIX already has exactly these packages. Without micromamba it says what is missing and fails.
+conda_install() {
+    local prefix=$1
+    shift
+    [ "$(cat "$prefix/installed" 2>/dev/null || true)" = "$*" ] && return
+    if ! command -v micromamba >/dev/null 2>&1; then
+        echo "Installing $* from conda-forge needs micromamba in PATH:" \
+            "https://mamba.readthedocs.io/en/latest/installation/micromamba-installation.html" >&2
+        return 1
+    fi
+    echo "installing $* with micromamba"
+    rm -rf "$prefix"
+    micromamba create --yes --quiet --prefix "$prefix" --override-channels --channel conda-forge "$@" >/dev/null \
+        && echo "$*" >"$prefix/installed"
+}

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Gets the clients and tools that the tests run into target/test-tools: what PyPI has in a Python environment
 # (requirements.txt), the clients for JavaScript beside it (package-lock.json); the AWS CLI 2, rclone, restic, s3fs,
-# Amazon's SDKs for Ruby and Go, Chromium, nats-server, strace, curl, the ext4 tools, iproute2 and nftables from Debian's packages.
+# Amazon's SDKs for Ruby and Go, Chromium, nats-server, strace, curl, the ext4, XFS and Btrfs tools, iproute2 and nftables
+# from Debian's packages; MinIO's client and server from conda-forge.
 # What cannot be had is named: its tests then skip loudly, or fail where CI=true.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -51,6 +52,8 @@ command -v go >/dev/null 2>&1 || missing+=(golang-go)
 command -v chromium >/dev/null 2>&1 || missing+=(chromium)
 command -v strace >/dev/null 2>&1 || missing+=(strace)
 PATH="$PATH:/usr/sbin:/sbin" command -v mkfs.ext4 >/dev/null 2>&1 || missing+=(e2fsprogs)
+PATH="$PATH:/usr/sbin:/sbin" command -v mkfs.xfs >/dev/null 2>&1 || missing+=(xfsprogs)
+PATH="$PATH:/usr/sbin:/sbin" command -v mkfs.btrfs >/dev/null 2>&1 || missing+=(btrfs-progs)
 PATH="$PATH:/usr/sbin:/sbin" command -v mount >/dev/null 2>&1 || missing+=(mount)
 PATH="$PATH:/usr/sbin:/sbin" command -v tc >/dev/null 2>&1 || missing+=(iproute2)
 PATH="$PATH:/usr/sbin:/sbin" command -v nft >/dev/null 2>&1 || missing+=(nftables)
@@ -94,7 +97,7 @@ if [ "$(cat "$stamp" 2>/dev/null || true)" != "$wanted" ]; then
 fi
 
 if ! [ -d "$tools/venv/bin" ]; then
-    echo "The clients for JavaScript, Ruby and Go have no place without those from PyPI; their tests will be skipped." >&2
+    echo "MinIO and the clients for JavaScript, Ruby and Go have no place without those from PyPI; their tests will be skipped." >&2
     wait "$go_build" || true
     exit 0
 fi
@@ -136,6 +139,13 @@ install_js() {
 }
 install_js node-aws-sdk "$here/js" js 20
 install_js node-minio "$clients/minio" minio 18
+
+if conda_install "$tools/conda" minio-client=2025.08.13.08.35.41 minio-server=2025.01.20.14.49.07; then
+    ln -sf ../../conda/bin/mc ../../conda/bin/minio "$tools/venv/bin/"
+else
+    rm -f "$tools/venv/bin/mc" "$tools/venv/bin/minio"
+    echo "MinIO's client and server could not be installed; their tests will be skipped." >&2
+fi
 
 program=$tools/venv/bin/ruby-aws-sdk
 if ruby=$(ruby_with_sdk); then
