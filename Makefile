@@ -26,7 +26,7 @@ SCRIPTS := integration/scripts
 TOOLS := $(CURDIR)/target/test-tools
 LINT_TOOLS := $(CURDIR)/target/lint-tools
 # The release that processes of today must work beside (integration/tests/released has a folder named for the commit of each).
-RELEASED := 2c82f47
+RELEASED := 18f8af2
 
 # Kernels for arm64 have pages of 4 to 64 KiB; an allocator built for the largest runs on all of them.
 ifeq ($(shell uname -m),aarch64)
