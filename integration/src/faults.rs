@@ -113,7 +113,30 @@ pub fn ruin(path: &Path, random: &mut StdRng) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// An ext4 file system in a file, mounted through a loop device. Needs root.
+/// A file system that devices may be stored on.
+#[derive(Clone, Copy, Debug)]
+pub enum FileSystem {
+    /// ext4.
+    Ext4,
+    /// XFS.
+    Xfs,
+    /// Btrfs.
+    Btrfs,
+}
+
+impl FileSystem {
+    /// Returns the program that formats an image, and its options.
+    fn mkfs(self) -> (&'static str, &'static [&'static str]) {
+        match self {
+            // No blocks kept back for root: the tests run as root and are to see the disk full at its end.
+            Self::Ext4 => ("mkfs.ext4", &["-q", "-F", "-m", "0"]),
+            Self::Xfs => ("mkfs.xfs", &["-q"]),
+            Self::Btrfs => ("mkfs.btrfs", &["-q"]),
+        }
+    }
+}
+
+/// A file system in a file, mounted through a loop device. Needs root.
 pub struct LoopFileSystem {
     image: PathBuf,
     mount_point: PathBuf,
@@ -123,14 +146,14 @@ pub struct LoopFileSystem {
 impl LoopFileSystem {
     /// Why such a file system cannot be made here, if it cannot.
     #[must_use]
-    pub fn unavailable() -> Option<String> {
+    pub fn unavailable(kind: FileSystem) -> Option<String> {
         if !rustix::process::geteuid().is_root() {
             return Some("needs root to mount".to_owned());
         }
         if !Path::new("/dev/loop-control").exists() {
             return Some("no loop devices".to_owned());
         }
-        ["mkfs.ext4", "mount", "umount"]
+        [kind.mkfs().0, "mount", "umount"]
             .into_iter()
             .find(|program| {
                 crate::clients::find(program).is_none() && !Path::new("/usr/sbin").join(program).exists()
@@ -142,17 +165,15 @@ impl LoopFileSystem {
     ///
     /// # Errors
     /// If a step fails.
-    pub fn create(directory: &Path, bytes: u64) -> anyhow::Result<Self> {
+    pub fn create(kind: FileSystem, directory: &Path, bytes: u64) -> anyhow::Result<Self> {
         let (image, mount_point) = (directory.join("file-system.img"), directory.join("mounted"));
         File::create(&image)
             .context("make the image")?
             .set_len(bytes)
             .context("size the image")?;
         std::fs::create_dir(&mount_point).context("make the mount point")?;
-        // No blocks kept back for root: the tests run as root and are to see the disk full at its end.
-        run(Command::new("mkfs.ext4")
-            .args(["-q", "-F", "-m", "0"])
-            .arg(&image))?;
+        let (mkfs, options) = kind.mkfs();
+        run(Command::new(mkfs).args(options).arg(&image))?;
         let mut file_system = Self {
             image,
             mount_point,
@@ -168,7 +189,18 @@ impl LoopFileSystem {
         &self.mount_point
     }
 
-    /// Cuts the power: from now on every operation on it fails, and what was not synced is lost.
+    /// Returns the free bytes that `df` shows once all pending changes are committed.
+    ///
+    /// # Errors
+    /// If the kernel refuses.
+    pub fn free_bytes(&self) -> anyhow::Result<u64> {
+        let directory = File::open(&self.mount_point).context("open the mount point")?;
+        rustix::fs::syncfs(&directory).context("syncfs")?;
+        let found = rustix::fs::fstatvfs(&directory).context("statvfs")?;
+        Ok(found.f_bavail * found.f_frsize)
+    }
+
+    /// Cuts the power of an ext4: from now on every operation on it fails, and what was not synced is lost.
     ///
     /// # Errors
     /// If the kernel refuses.
@@ -253,7 +285,7 @@ mod tests {
 
     #[test]
     fn a_power_cut_loses_what_was_not_synced_and_keeps_what_was() {
-        if let Some(reason) = LoopFileSystem::unavailable() {
+        if let Some(reason) = LoopFileSystem::unavailable(FileSystem::Ext4) {
             crate::clients::skip(
                 "a_power_cut_loses_what_was_not_synced_and_keeps_what_was",
                 &reason,
@@ -261,7 +293,8 @@ mod tests {
             return;
         }
         let directory = tempfile::tempdir().expect("directory");
-        let mut file_system = LoopFileSystem::create(directory.path(), 64 << 20).expect("file system");
+        let mut file_system =
+            LoopFileSystem::create(FileSystem::Ext4, directory.path(), 64 << 20).expect("file system");
         let synced = file_system.path().join("synced");
         let mut file = File::create(&synced).expect("file");
         file.write_all(b"kept").expect("write");

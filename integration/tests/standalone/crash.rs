@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rand::Rng as _;
 use ullage_integration::clients::skip;
-use ullage_integration::faults::LoopFileSystem;
+use ullage_integration::faults::{FileSystem, LoopFileSystem};
 use ullage_integration::history::History;
 use ullage_integration::seed;
 use ullage_integration::standalone::{Options, Standalone};
@@ -79,14 +79,14 @@ async fn kill_nine_during_the_start_after_a_kill_loses_nothing() -> anyhow::Resu
 async fn a_power_cut_loses_nothing_acknowledged() -> anyhow::Result<()> {
     let name = "a_power_cut_loses_nothing_acknowledged";
     let seed = seed::announce(name);
-    if let Some(reason) = LoopFileSystem::unavailable() {
+    if let Some(reason) = LoopFileSystem::unavailable(FileSystem::Ext4) {
         skip(name, &reason);
         return Ok(());
     }
     let rounds = seed::number_from_env("ULLAGE_TEST_POWER_CUT_ROUNDS", 3);
     let directory = tempfile::tempdir()?;
     // Sparse: takes as much of the real disk as is written to it.
-    let mut disk = LoopFileSystem::create(directory.path(), 16 << 30)?;
+    let mut disk = LoopFileSystem::create(FileSystem::Ext4, directory.path(), 16 << 30)?;
     let options = Options {
         device_capacity: Some(2 << 30),
         ..Options::default()

@@ -3,7 +3,7 @@
 use anyhow::{bail, ensure};
 use ullage_integration::clients::skip;
 use ullage_integration::content::Content;
-use ullage_integration::faults::LoopFileSystem;
+use ullage_integration::faults::{FileSystem, LoopFileSystem};
 use ullage_integration::http1::Body;
 use ullage_integration::s3::{Request, Response, S3};
 use ullage_integration::standalone::{Options, Standalone};
@@ -109,15 +109,29 @@ async fn two_copies_are_refused_when_only_one_fits() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_file_system_says_so_and_recovers() -> anyhow::Result<()> {
-    let name = "a_full_file_system_says_so_and_recovers";
+async fn a_full_ext4_reports_it_and_recovers() -> anyhow::Result<()> {
+    check_full_file_system(FileSystem::Ext4).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_xfs_reports_it_and_recovers() -> anyhow::Result<()> {
+    check_full_file_system(FileSystem::Xfs).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_btrfs_reports_it_and_recovers() -> anyhow::Result<()> {
+    check_full_file_system(FileSystem::Btrfs).await
+}
+
+async fn check_full_file_system(kind: FileSystem) -> anyhow::Result<()> {
+    let name = &format!("a full {kind:?}");
     let seed = seed::announce(name);
-    if let Some(reason) = LoopFileSystem::unavailable() {
+    if let Some(reason) = LoopFileSystem::unavailable(kind) {
         skip(name, &reason);
         return Ok(());
     }
     let directory = tempfile::tempdir()?;
-    let disk = LoopFileSystem::create(directory.path(), 1 << 30)?;
+    let disk = LoopFileSystem::create(kind, directory.path(), 1 << 30)?;
     // More is promised than the disk has: the file system itself runs full.
     let options = Options {
         device_capacity: Some(4 << 30),

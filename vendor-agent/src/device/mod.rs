@@ -16,6 +16,7 @@ pub(crate) mod files;
 pub(crate) mod key_copy;
 pub mod memory;
 mod pace;
+mod reclaim;
 pub mod record;
 pub mod scan;
 mod segment;
@@ -206,7 +207,7 @@ pub trait Device: Send + Sync + 'static {
     }
 
     /// Gives back the medium under dead records, as far as they are large enough; the first block of each
-    /// stays. Idempotent. Returns the bytes given back.
+    /// stays. Idempotent. Returns the bytes given back, which is 0 where only compaction frees space (Btrfs).
     ///
     /// # Errors
     /// When the medium refuses.

@@ -3,6 +3,7 @@
 
 use super::direct::{self, Staging};
 use super::pace::Pace;
+use super::reclaim::Reclaim;
 use super::scan::Source;
 use super::{DeviceError, record};
 use bytes::{Bytes, BytesMut};
@@ -10,7 +11,7 @@ use rustix::fs::{Advice, FallocateFlags};
 use rustix::io::ReadWriteFlags;
 use std::fs::File;
 use std::io::{self, IoSlice, IoSliceMut};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
@@ -44,14 +45,14 @@ pub(super) fn parse_name(name: &str) -> Option<u64> {
 ///
 /// Its blocks are fresh. Writing over old ones would be synced sooner, but emptied segments are full of holes, and to
 /// fill a new one ahead writes everything twice.
-pub(super) fn create(path: &Path, bytes: u64) -> io::Result<Writable> {
+pub(super) fn create(path: &Path, bytes: u64, reclaim: Reclaim) -> io::Result<Writable> {
     let file = File::options()
         .read(true)
         .write(true)
         .create_new(true)
         .open(path)?;
-    let made = rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, bytes)
-        .map_err(io::Error::from)
+    let made = reclaim
+        .preallocate(&file, bytes)
         .and_then(|()| file.sync_all())
         .and_then(|()| direct::open(path));
     match made {
@@ -97,11 +98,6 @@ pub(super) fn read(
         }
     }
     Ok(())
-}
-
-/// Bytes `file` occupies on its medium.
-pub(super) fn allocated(file: &File) -> io::Result<u64> {
-    Ok(file.metadata()?.blocks() * 512)
 }
 
 /// Gives back the blocks of a dead aligned record but for the first. Returns the bytes given back.

@@ -19,6 +19,7 @@ mod roll;
 
 use super::direct::Staging;
 use super::pace::Pace;
+use super::reclaim::Reclaim;
 use super::record::{HEADER_BYTES, Record, is_aligned, place};
 use super::scan::{Payloads, ScanSummary, Scanned, walk};
 use super::segment::{self, Batch, FileSource};
@@ -80,6 +81,7 @@ pub struct DirectoryDevice {
     options: DirectoryOptions,
     segments_path: PathBuf,
     marker_inode: (u64, u64),
+    reclaim: Reclaim,
     /// What its file system held at the last look, in bytes.
     measured: AtomicU64,
     table: Shared<Table>,
@@ -124,8 +126,11 @@ impl DirectoryDevice {
         let id = options.marker.device;
         let size = rustix::fs::statvfs(&segments_path)
             .map_err(|error| AgentError::file("look at the file system of", &segments_path)(error.into()))?;
+        let reclaim = Reclaim::of(&segments_path)
+            .map_err(AgentError::file("identify the file system of", &segments_path))?;
         let device = Self {
             id,
+            reclaim,
             measured: AtomicU64::new(size.f_blocks * size.f_frsize),
             marker_inode: (found.dev(), found.ino()),
             segments_path,
@@ -184,7 +189,7 @@ impl DirectoryDevice {
                 .unwrap_or_default();
             if let Some(segment) = segment::parse_name(name) {
                 let found = std::fs::metadata(&path).map_err(AgentError::file("look at", &path))?;
-                table.allocated.insert(segment, found.blocks() * 512);
+                table.allocated.insert(segment, self.reclaim.allocated(&found));
             } else if name.ends_with(".tmp") {
                 std::fs::remove_file(&path).map_err(AgentError::file("remove", &path))?;
             }
@@ -193,6 +198,10 @@ impl DirectoryDevice {
         table.next = newest.map_or(1, |newest| newest + 1);
         table.unsynced = newest;
         Ok(())
+    }
+
+    fn allocated(&self, file: &File) -> io::Result<u64> {
+        Ok(self.reclaim.allocated(&file.metadata()?))
     }
 
     fn io_fault(&self, action: &str, error: &io::Error) -> DeviceError {
@@ -422,6 +431,9 @@ impl Device for DirectoryDevice {
     }
 
     fn release(&self, locations: &[Location]) -> Result<u64, DeviceError> {
+        if self.reclaim == Reclaim::RewriteSegments {
+            return Ok(0);
+        }
         let mut released = 0;
         for location in locations {
             if !is_aligned(u64::from(location.bytes)) || !self.has_segment(location.segment) {
@@ -434,7 +446,7 @@ impl Device for DirectoryDevice {
                     Some(Errno::NOSPC | Errno::DQUOT) => self.set_full(),
                     _ => self.io_fault("punch a hole in a segment file", &error),
                 })?;
-            let allocated = segment::allocated(&file).ok();
+            let allocated = self.allocated(&file).ok();
             let mut table = lock(&self.table);
             if table.active != Some(location.segment)
                 && let (Some(known), Some(allocated)) =

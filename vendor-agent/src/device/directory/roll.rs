@@ -56,7 +56,7 @@ impl DirectoryDevice {
             .join(segment::file_name(segment))
             .with_extension("tmp");
         let to = loop {
-            match segment::create(&path, bytes) {
+            match segment::create(&path, bytes, self.reclaim) {
                 Ok(to) => break to,
                 Err(error) => match Errno::from_io_error(&error) {
                     Some(Errno::NOSPC | Errno::DQUOT) if purpose == Purpose::Upkeep && bytes > least => {
@@ -116,7 +116,7 @@ impl DirectoryDevice {
         let sealed = file
             .set_len(end)
             .and_then(|()| file.sync_all())
-            .and_then(|()| segment::allocated(file));
+            .and_then(|()| self.allocated(file));
         let allocated = sealed.map_err(|error| self.io_fault("seal a segment file", &error))?;
         let mut table = lock(&self.table);
         table.allocated.insert(segment, allocated);

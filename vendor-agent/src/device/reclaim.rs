@@ -1,0 +1,64 @@
+//! How a file system frees the space of deleted records.
+//!
+//! ext4, XFS and tmpfs free every block that is punched out of a file. Btrfs frees an extent only when no file refers to
+//! any part of it, although `st_blocks` falls at once. A punched record keeps its first block, so on Btrfs punching frees
+//! nothing and would hide the garbage from the compactor. There a segment counts with its whole length, and its garbage
+//! is freed when the compactor rewrites it.
+
+use rustix::fs::FallocateFlags;
+use std::fs::{File, Metadata};
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use ullage_model::limits::BLOCK_BYTES;
+
+/// `BTRFS_SUPER_MAGIC` of statfs(2).
+const BTRFS_MAGIC: u32 = 0x9123_683e;
+/// Size of the extents that are preallocated on Btrfs. Truncating a segment frees only whole extents, so less than this
+/// stays allocated behind its end.
+const EXTENT_BYTES: u64 = 1024 * 1024;
+
+/// What it takes to free the space of a dead record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reclaim {
+    /// A hole is punched where the record is.
+    PunchHoles,
+    /// The live records of its segment are copied, and the segment is removed.
+    RewriteSegments,
+}
+
+impl Reclaim {
+    /// Returns the method that works on the file system of `directory`.
+    pub(super) fn of(directory: &Path) -> io::Result<Self> {
+        // The field is signed, and its width depends on the architecture.
+        let magic = i128::from(rustix::fs::statfs(directory)?.f_type) & i128::from(u32::MAX);
+        Ok(if magic == i128::from(BTRFS_MAGIC) {
+            Self::RewriteSegments
+        } else {
+            Self::PunchHoles
+        })
+    }
+
+    /// Allocates the first `bytes` of the empty `file`.
+    pub(super) fn preallocate(self, file: &File, bytes: u64) -> io::Result<()> {
+        let step = match self {
+            Self::PunchHoles => bytes,
+            Self::RewriteSegments => EXTENT_BYTES,
+        };
+        let mut offset = 0;
+        while offset < bytes {
+            rustix::fs::fallocate(file, FallocateFlags::empty(), offset, step.min(bytes - offset))?;
+            offset += step;
+        }
+        Ok(())
+    }
+
+    /// Returns the bytes that a segment file occupies on its medium.
+    pub(super) fn allocated(self, file: &Metadata) -> u64 {
+        match self {
+            Self::PunchHoles => file.blocks() * 512,
+            // Holes that an earlier release punched count too: their extents are still allocated.
+            Self::RewriteSegments => file.len().next_multiple_of(BLOCK_BYTES),
+        }
+    }
+}
