@@ -80,10 +80,13 @@ impl Nats {
             (None, Some(token)) => ConnectOptions::with_token(token),
             (None, None) => ConnectOptions::new(),
         };
-        let mut options = options.name("ullage").ignore_discovered_servers();
-        if self.url.scheme() == "tls" {
-            options = options.tls_server_name(host);
-        }
+        // The servers are given as addresses, so the certificate's name must be given separately. Without `tls_optional`
+        // that would demand TLS for nats:// too, where the server decides; tls:// always uses it.
+        let options = options
+            .name("ullage")
+            .ignore_discovered_servers()
+            .tls_server_name(host)
+            .tls_optional();
         let client = Box::pin(options.connect(servers)).await.map_err(Failure::of)?;
         Ok(kept.insert(client).clone())
     }
