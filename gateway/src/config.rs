@@ -3,6 +3,7 @@
 
 use crate::error::Error;
 use crate::limits::{SHUTDOWN_GRACE_S_DEFAULT, UPLOAD_MEMORY_DEFAULT};
+use crate::oidc_files::OidcFiles;
 use crate::proxies::TrustedProxies;
 use serde::{Deserialize, Deserializer, de};
 use std::fmt;
@@ -117,6 +118,10 @@ pub struct GatewayConfig {
     pub signature_v2: bool,
     /// URLs of the OpenID Connect issuers whose ID tokens STS takes, and whose keys it may fetch.
     pub oidc_issuers: Vec<String>,
+    /// File with CA certificates (PEM) that are trusted for OpenID Connect issuers, in addition to the system's.
+    pub oidc_ca_file: Option<PathBuf>,
+    /// File with a JWT that is sent as a bearer token when the keys of its own issuer are fetched, as Kubernetes requires.
+    pub oidc_token_file: Option<PathBuf>,
     /// Whether `/metrics/buckets` on the admin port shows what each bucket holds, to everybody who reaches it.
     pub metrics_buckets: bool,
     /// Lets plain HTTP be served beyond loopback.
@@ -155,6 +160,8 @@ impl Default for GatewayConfig {
             upload_memory: UPLOAD_MEMORY_DEFAULT,
             signature_v2: true,
             oidc_issuers: Vec::new(),
+            oidc_ca_file: None,
+            oidc_token_file: None,
             metrics_buckets: false,
             insecure: false,
             tls_cert_file: None,
@@ -246,6 +253,29 @@ impl GatewayConfig {
                 )))
             }
             _ => Ok(()),
+        }
+    }
+
+    /// Returns the files for private OpenID Connect issuers, after checking that they can be used.
+    ///
+    /// # Errors
+    /// `Error::Config`, naming the file.
+    pub fn oidc_files(&self) -> Result<OidcFiles, Error> {
+        let files = OidcFiles {
+            ca: self.oidc_ca_file.clone(),
+            token: self.oidc_token_file.clone(),
+        };
+        files.certificates().map_err(Error::Config)?;
+        let mut issuers = self
+            .oidc_issuers
+            .iter()
+            .map(|url| url.trim().trim_end_matches('/'));
+        match files.bearer_token().map_err(Error::Config)? {
+            Some(token) if !issuers.any(|url| url == token.issuer) => Err(Error::Config(format!(
+                "oidc_token_file holds a token of {}: add that URL to oidc_issuers",
+                token.issuer
+            ))),
+            _ => Ok(files),
         }
     }
 

@@ -13,6 +13,7 @@ pub mod kek;
 pub mod limits;
 pub mod memory;
 pub mod metrics;
+pub mod oidc_files;
 pub mod policy;
 pub mod proxies;
 mod run;

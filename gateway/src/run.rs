@@ -93,6 +93,7 @@ pub fn run(
             root,
             signature_v2: config.signature_v2,
             oidc_issuers: config.oidc_issuers.clone(),
+            oidc_files: config.oidc_files()?,
             metrics_buckets: config.metrics_buckets,
             answer_patience: ANSWER_PATIENCE,
             tls,

@@ -84,6 +84,12 @@ pub struct Options {
         value_delimiter = ','
     )]
     oidc_issuers: Option<Vec<String>>,
+    /// File with CA certificates (PEM) that are trusted for OpenID Connect issuers, in addition to the system's.
+    #[arg(long, value_name = "FILE", env = "ULLAGE_OIDC_CA_FILE")]
+    oidc_ca_file: Option<PathBuf>,
+    /// File with a JWT that is sent as a bearer token when the keys of its own issuer are fetched, as Kubernetes requires.
+    #[arg(long, value_name = "FILE", env = "ULLAGE_OIDC_TOKEN_FILE")]
+    oidc_token_file: Option<PathBuf>,
     /// Whether /metrics/buckets on the admin port tells what each bucket holds, without keys, to whoever reaches it [default: false].
     #[arg(long, value_name = "BOOL", env = "ULLAGE_METRICS_BUCKETS", value_parser = BoolishValueParser::new())]
     metrics_buckets: Option<bool>,

@@ -75,6 +75,10 @@ impl Services {
             .gateway()
             .tls()
             .map_err(|error| BadConfiguration(error.to_string()))?;
+        let oidc_files = settings
+            .gateway()
+            .oidc_files()
+            .map_err(|error| BadConfiguration(error.to_string()))?;
         let kek = Kek::read(&layout.kek()).context("cannot read the key-encryption key (KEK)")?;
         let registry = process_metrics::registry("standalone")?;
         let memory = IndexMemory::new(DATABASE_MEMORY);
@@ -109,6 +113,7 @@ impl Services {
             },
             signature_v2: settings.signature_v2,
             oidc_issuers: settings.oidc_issuers.clone(),
+            oidc_files,
             metrics_buckets: settings.metrics_buckets,
             answer_patience: ANSWER_PATIENCE,
             tls,

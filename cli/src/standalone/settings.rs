@@ -110,6 +110,12 @@ pub struct Options {
         value_delimiter = ','
     )]
     oidc_issuers: Option<Vec<String>>,
+    /// File with CA certificates (PEM) that are trusted for OpenID Connect issuers, in addition to the system's.
+    #[arg(long, value_name = "FILE", env = "ULLAGE_OIDC_CA_FILE")]
+    oidc_ca_file: Option<PathBuf>,
+    /// File with a JWT that is sent as a bearer token when the keys of its own issuer are fetched, as Kubernetes requires.
+    #[arg(long, value_name = "FILE", env = "ULLAGE_OIDC_TOKEN_FILE")]
+    oidc_token_file: Option<PathBuf>,
     /// Whether /metrics/buckets on the admin port tells what each bucket holds, without keys, to whoever reaches it [default: false].
     #[arg(long, value_name = "BOOL", env = "ULLAGE_METRICS_BUCKETS", value_parser = BoolishValueParser::new())]
     metrics_buckets: Option<bool>,
@@ -174,6 +180,10 @@ pub struct Settings {
     pub signature_v2: bool,
     /// URLs of the OpenID Connect issuers whose ID tokens STS takes, and whose keys it may fetch.
     pub oidc_issuers: Vec<String>,
+    /// Extra CA certificates for those issuers.
+    pub oidc_ca_file: Option<PathBuf>,
+    /// The bearer token for one of them.
+    pub oidc_token_file: Option<PathBuf>,
     /// Whether the admin port tells everybody what buckets hold.
     pub metrics_buckets: bool,
     /// The certificate that S3 is served under, and its key; none = plain HTTP.
@@ -237,6 +247,8 @@ impl Settings {
                 .or(file.signature_v2)
                 .unwrap_or(defaults.signature_v2),
             oidc_issuers: given.oidc_issuers.or(file.oidc_issuers).unwrap_or_default(),
+            oidc_ca_file: given.oidc_ca_file.or(file.oidc_ca_file),
+            oidc_token_file: given.oidc_token_file.or(file.oidc_token_file),
             metrics_buckets: given
                 .metrics_buckets
                 .or(file.metrics_buckets)
@@ -322,6 +334,8 @@ impl Settings {
             domain: self.domain.clone(),
             website_domain: self.website_domain.clone(),
             oidc_issuers: self.oidc_issuers.clone(),
+            oidc_ca_file: self.oidc_ca_file.clone(),
+            oidc_token_file: self.oidc_token_file.clone(),
             access_log_interval_s: self.access_log_interval_s,
             inline_bytes: self.inline_bytes.unwrap_or(defaults.inline_bytes),
             upload_memory: self.upload_memory.unwrap_or(defaults.upload_memory),

@@ -20,6 +20,7 @@ use crate::cluster::local_fats::LocalFats;
 use crate::environment::{Clock, Randomness};
 use crate::http::listener::Manner;
 use crate::memory::Budget;
+use crate::oidc_files::OidcFiles;
 use crate::proxies::TrustedProxies;
 pub use ending::Ending;
 use ending::Steps;
@@ -49,6 +50,8 @@ pub struct ServerSettings {
     pub signature_v2: bool,
     /// URLs of the OpenID Connect issuers whose ID tokens STS takes, and whose keys it may fetch.
     pub oidc_issuers: Vec<String>,
+    /// The CA certificates and the bearer token for private issuers.
+    pub oidc_files: OidcFiles,
     /// How long a client waits for the head of an answer that may take long, and for each byte behind it:
     /// [`crate::api::limits::ANSWER_PATIENCE`] but in tests.
     pub answer_patience: Duration,
@@ -118,7 +121,7 @@ pub fn run(
             root: settings.root,
             signing_keys: SigningKeys::new(),
             signature_v2: settings.signature_v2,
-            issuers: Issuers::new(&settings.oidc_issuers),
+            issuers: Issuers::new(&settings.oidc_issuers, settings.oidc_files),
             answer_patience: settings.answer_patience,
             listings: Budget::new(LISTING_MEMORY, "memory for listings is used up"),
             selects: Budget::new(SELECT_MEMORY, "too many selects are running"),

@@ -226,6 +226,7 @@ impl Gateway {
             },
             signature_v2: true,
             oidc_issuers: Vec::new(),
+            oidc_files: Default::default(),
             metrics_buckets: false,
             answer_patience: ANSWER_PATIENCE,
             tls: None,

@@ -12,6 +12,7 @@ mod iam;
 mod lifecycle;
 mod object_lock;
 mod object_store;
+mod private_ca;
 mod rclone;
 mod reports;
 mod restic;

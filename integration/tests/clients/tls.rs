@@ -23,14 +23,14 @@ const KINDS: &str = "[req]\ndistinguished_name = name\n[name]\n\
 const NOTICED: Duration = Duration::from_secs(60);
 
 /// openssl in a directory with an authority, `root.pem`, and one below it, `middle.pem`.
-struct Authority<'a> {
+pub(super) struct Authority<'a> {
     openssl: PathBuf,
     directory: &'a Path,
 }
 
 impl<'a> Authority<'a> {
     /// `None`, after saying so, where there is no openssl.
-    fn new(test: &str, directory: &'a Path) -> anyhow::Result<Option<Self>> {
+    pub(super) fn new(test: &str, directory: &'a Path) -> anyhow::Result<Option<Self>> {
         let Some(openssl) = find("openssl") else {
             skip(test, "openssl is not installed");
             return Ok(None);
@@ -76,6 +76,13 @@ impl<'a> Authority<'a> {
         self.run(&arguments)
     }
 
+    /// Like [`Self::serve_as`], with `subject` (such as `DNS:localhost`) in place of the address 127.0.0.1.
+    pub(super) fn serve_at(&self, name: &str, subject: &str) -> anyhow::Result<()> {
+        let kinds = KINDS.replace("IP:127.0.0.1", subject);
+        std::fs::write(self.directory.join("kinds.cnf"), kinds)?;
+        self.serve_as(name)
+    }
+
     /// A server's certificate with the one that it hangs from, as Let's Encrypt hands them out: NAME.crt and NAME.key.
     fn serve_as(&self, name: &str) -> anyhow::Result<()> {
         self.certify(name, "server", &["-CA", "middle.pem", "-CAkey", "middle.key"])?;
@@ -105,9 +112,7 @@ async fn store(work: &Work, authority: &Authority<'_>) -> anyhow::Result<Standal
     let mut store = Standalone::start(options).await?;
     // Only now is it known where it found free ports.
     store.stop().await?;
-    let kinds = KINDS.replace("127.0.0.1", &store.s3_address().ip().to_string());
-    std::fs::write(work.path("kinds.cnf"), kinds)?;
-    authority.serve_as("tls")?;
+    authority.serve_at("tls", &format!("IP:{}", store.s3_address().ip()))?;
     store.restart().await?;
     Ok(store)
 }

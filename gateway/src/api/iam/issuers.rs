@@ -2,10 +2,11 @@
 //! providers or discovery documents name; redirects are not followed.
 
 use super::error::{IamError, Result};
+use super::jwk::{Key, signing_key};
 use super::web_identity::invalid_token;
-use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
-use jsonwebtoken::{AlgorithmFamily, DecodingKey};
-use reqwest::Url;
+use crate::oidc_files::{BearerToken, OidcFiles};
+use jsonwebtoken::DecodingKey;
+use reqwest::{Certificate, Url};
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,13 +24,15 @@ const DOCUMENT_BYTES_MAX: usize = 512 * 1024;
 /// Most keys of an issuer (Amazon: 100).
 const KEYS_MAX: usize = 100;
 
-/// A key, with its id if it has one.
-type Key = (Option<String>, DecodingKey);
 type Fetched<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
-/// The issuers that the operator allows, by their URLs without a last slash.
+/// The issuers that the operator allows.
 #[derive(Debug)]
-pub(crate) struct Issuers(Vec<(String, Arc<Mutex<Known>>)>);
+pub(crate) struct Issuers {
+    /// By their URLs without a trailing slash.
+    known: Vec<(String, Arc<Mutex<Known>>)>,
+    files: OidcFiles,
+}
 
 /// Times are monotonic.
 #[derive(Debug, Default)]
@@ -40,14 +43,14 @@ struct Known {
 }
 
 impl Issuers {
-    pub(crate) fn new(urls: &[String]) -> Self {
-        Self(
-            urls.iter()
-                .map(|url| url.trim())
-                .filter(|url| !url.is_empty())
-                .map(|url| (url.trim_end_matches('/').to_owned(), Arc::default()))
-                .collect(),
-        )
+    pub(crate) fn new(urls: &[String], files: OidcFiles) -> Self {
+        let known = urls
+            .iter()
+            .map(|url| url.trim())
+            .filter(|url| !url.is_empty())
+            .map(|url| (url.trim_end_matches('/').to_owned(), Arc::default()))
+            .collect();
+        Self { known, files }
     }
 
     /// The issuer's keys of this id; all, for a token that names none.
@@ -57,7 +60,11 @@ impl Issuers {
         id: Option<&str>,
         now: Duration,
     ) -> Result<Vec<DecodingKey>> {
-        let Some((url, known)) = self.0.iter().find(|(url, _)| url == issuer.trim_end_matches('/')) else {
+        let Some((url, known)) = self
+            .known
+            .iter()
+            .find(|(url, _)| url == issuer.trim_end_matches('/'))
+        else {
             return Err(invalid_token(format!(
                 "The issuer {issuer:.255} is not among the oidc_issuers of this store: ask its operator."
             )));
@@ -72,10 +79,10 @@ impl Issuers {
         let mut known = Arc::clone(known).lock_owned().await;
         if (now >= known.good_until || !known.keys.iter().any(is_meant)) && now >= known.next_fetch {
             known.next_fetch = now + FETCH_PAUSE;
-            let (url, listed) = (url.clone(), self.listed());
+            let (url, listed, files) = (url.clone(), self.listed(), self.files.clone());
             // A task of its own: a client that hangs up does not use up the turn of all others.
             let fetch = tokio::spawn(async move {
-                match fetch_keys(&url, &listed).await {
+                match fetch_keys(&url, &listed, files).await {
                     Ok(keys) => (known.keys, known.good_until) = (keys, now + KEYS_KEPT),
                     Err(error) => warn!(
                         issuer = url,
@@ -99,7 +106,7 @@ impl Issuers {
     }
 
     fn listed(&self) -> Vec<Url> {
-        self.0
+        self.known
             .iter()
             .filter_map(|(url, _)| Url::parse(url).ok())
             .collect()
@@ -107,8 +114,12 @@ impl Issuers {
 }
 
 /// By way of OpenID Connect Discovery 1.0, section 4.
-async fn fetch_keys(issuer: &str, listed: &[Url]) -> Fetched<Vec<Key>> {
-    let discovery = fetch(Url::parse(&format!("{issuer}/.well-known/openid-configuration"))?).await?;
+async fn fetch_keys(issuer: &str, listed: &[Url], files: OidcFiles) -> Fetched<Vec<Key>> {
+    let read = tokio::task::spawn_blocking(move || (files.certificates(), files.bearer_token()));
+    let (certificates, token) = read.await?;
+    let (certificates, token) = (certificates?, token?.filter(|token| token.issuer == issuer));
+    let discovery = Url::parse(&format!("{issuer}/.well-known/openid-configuration"))?;
+    let discovery = fetch(discovery, &certificates, token.as_ref()).await?;
     if discovery["issuer"].as_str().map(|it| it.trim_end_matches('/')) != Some(issuer) {
         return Err("its discovery document names another issuer".into());
     }
@@ -123,30 +134,33 @@ async fn fetch_keys(issuer: &str, listed: &[Url]) -> Fetched<Vec<Key>> {
             format!("its keys are at {origin}: add that to oidc_issuers if it is to be asked").into(),
         );
     }
-    let set = fetch(place).await?;
+    let set = fetch(place, &certificates, token.as_ref()).await?;
     let keys = set["keys"].as_array().ok_or("its jwks_uri answers no keys")?;
     Ok(keys.iter().filter_map(signing_key).take(KEYS_MAX).collect())
 }
 
-/// A set may hold keys of other kinds and uses. With a published symmetric key everybody could sign.
-fn signing_key(key: &Value) -> Option<Key> {
-    let jwk: Jwk = serde_json::from_value(key.clone()).ok()?;
-    let key = DecodingKey::from_jwk(&jwk).ok()?;
-    let signs = matches!(jwk.common.public_key_use, None | Some(PublicKeyUse::Signature));
-    (signs && key.family() != AlgorithmFamily::Hmac).then_some((jwk.common.key_id, key))
-}
-
-async fn fetch(url: Url) -> Fetched<Value> {
+async fn fetch(url: Url, certificates: &[Certificate], token: Option<&BearerToken>) -> Fetched<Value> {
     let mut client = reqwest::Client::builder()
         .redirect(reqwest::redirect::Policy::none())
         .timeout(FETCH_PATIENCE);
-    if url.scheme() == "http" {
+    let is_plain = url.scheme() == "http";
+    if is_plain {
         // Small systems have no certificates of authorities, and a proxy could change keys that come without TLS.
         client = client.tls_certs_only([]).no_proxy();
+    } else {
+        client = client.tls_certs_merge(certificates.iter().cloned());
     }
-    let mut answer = client.build()?.get(url).send().await?;
+    let mut request = client.build()?.get(url);
+    if let Some(token) = token.filter(|_| !is_plain) {
+        request = request.bearer_auth(token.text.as_str());
+    }
+    let mut answer = request.send().await?;
     if !answer.status().is_success() {
-        return Err(format!("{} answers {}", answer.url(), answer.status()).into());
+        let advice = match answer.status().as_u16() {
+            401 | 403 => "; if it requires a bearer token, check the setting oidc_token_file",
+            _ => "",
+        };
+        return Err(format!("{} returned {}{advice}", answer.url(), answer.status()).into());
     }
     let mut bytes = Vec::new();
     while let Some(chunk) = answer.chunk().await? {

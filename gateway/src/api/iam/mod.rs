@@ -9,6 +9,7 @@ mod call;
 mod changes;
 mod error;
 mod issuers;
+mod jwk;
 mod listings;
 mod parameters;
 mod reads;

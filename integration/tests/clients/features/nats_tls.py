@@ -1,0 +1,57 @@
+"""Events go to a NATS server that requires TLS. Its certificate, nats.crt, names localhost and no address.
+
+The argument is the server's program.
+"""
+
+import json
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from common import client, until
+from targets import admin
+
+
+@contextmanager
+def nats_server(name: str, *options: str) -> Iterator[str]:
+    """Runs a server and yields its port."""
+    folder = Path(name)
+    folder.mkdir()
+
+    def ports() -> str:
+        return "".join(file.read_text() for file in folder.glob("*.ports"))
+
+    with subprocess.Popen([sys.argv[1], "-a", "127.0.0.1", "-p", "-1", "--ports_file_dir", name, *options]) as server:
+        try:
+            until("NATS listens", lambda: "}" in ports())
+            yield json.loads(ports())["nats"][0].rpartition(":")[2]
+        finally:
+            server.kill()
+
+
+with nats_server("secure", "--tls", "--tlscert", "nats.crt", "--tlskey", "nats.key") as tls, nats_server("open") as plain:
+    urls = {
+        "by-name": f"nats://localhost:{tls}",
+        "explicit": f"tls://localhost:{tls}",
+        "plain": f"nats://localhost:{plain}",
+        "by-address": f"nats://127.0.0.1:{tls}",
+        "downgraded": f"tls://localhost:{plain}",
+    }
+    s3 = client()
+    for name, url in urls.items():
+        arn = admin("target", "add", "nats", name, url, "--subject", "s3")["arn"]
+        rules = {"QueueConfigurations": [{"QueueArn": arn, "Events": ["s3:ObjectCreated:*"]}]}
+        s3.create_bucket(Bucket=name)
+        s3.put_bucket_notification_configuration(
+            Bucket=name, NotificationConfiguration=rules, SkipDestinationValidation=True
+        )
+        s3.put_object(Bucket=name, Key="key", Body=b"x")
+
+    def delivered() -> set[str]:
+        return {target["name"] for target in admin("target", "list") if target["delivered"]}
+
+    until("the events are delivered", lambda: delivered() == {"by-name", "explicit", "plain"}, 60)
+    until("the others fail", lambda: set(admin("status")["outbox"]["failing"]) == {"by-address", "downgraded"})
+print("all well")

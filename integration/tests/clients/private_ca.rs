@@ -1,0 +1,124 @@
+//! Outside services whose certificates come from a private CA: an OpenID Connect issuer that behaves like the API server of
+//! Kubernetes, and a NATS server that requires TLS.
+
+use anyhow::Context as _;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use serde_json::json;
+use ullage_integration::clients::{Client, find, skip};
+use ullage_integration::daemon;
+use ullage_integration::standalone::{Options, Standalone};
+
+use crate::tls::Authority;
+use crate::{Work, script};
+
+fn run(test: &str, store: &Standalone, work: &Work, program: &str, argument: &str) -> anyhow::Result<()> {
+    let Some(python) = Client::of(test, "python", store)? else {
+        return Ok(());
+    };
+    let python = python
+        .with("ULLAGE_BIN", &daemon::binary()?.to_string_lossy())
+        .with("ULLAGE_ADMIN_ENDPOINT", &store.admin_address().to_string());
+    let printed = work.run(&python, &[&script(program).to_string_lossy(), argument])?;
+    assert_eq!(printed.lines().last(), Some("all well"), "{printed}");
+    Ok(())
+}
+
+fn oidc_options(work: &Work, issuers: &str) -> Options {
+    let path = |name: &str| work.path(name).to_string_lossy().into_owned();
+    let arguments = [
+        "--oidc-issuers",
+        issuers,
+        "--oidc-ca-file",
+        &path("root.pem"),
+        "--oidc-token-file",
+        &path("token"),
+    ];
+    Options {
+        arguments: arguments.map(str::to_owned).to_vec(),
+        ..Options::single()
+    }
+}
+
+fn write_token(work: &Work, issuer: &str) -> std::io::Result<()> {
+    let parts = [
+        json!({"alg": "RS256"}),
+        json!({"iss": issuer}),
+        json!("signature"),
+    ];
+    let token = parts
+        .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
+        .join(".");
+    std::fs::write(work.path("token"), token + "\n")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_are_fetched_from_an_issuer_with_a_private_ca_and_a_bearer_token() -> anyhow::Result<()> {
+    let test = "keys_are_fetched_from_an_issuer_with_a_private_ca_and_a_bearer_token";
+    let work = Work::new()?;
+    let Some(authority) = Authority::new(test, work.directory.path())? else {
+        return Ok(());
+    };
+    // An address of its own lets the issuer use a port that is known before it starts.
+    let host = format!("127.22.{}.{}", rand::random::<u8>(), rand::random_range(1..=254));
+    authority.serve_at("issuer", &format!("IP:{host}"))?;
+    write_token(&work, &format!("https://{host}:16443/cluster"))?;
+    let issuers = format!("https://{host}:16443/cluster,https://{host}:16443/other");
+    let store = Standalone::start(oidc_options(&work, &issuers)).await?;
+    run(test, &store, &work, "features/private_issuer.py", &host)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unusable_oidc_files_are_rejected_at_start() -> anyhow::Result<()> {
+    let work = Work::new()?;
+    if Authority::new("unusable_oidc_files_are_rejected_at_start", work.directory.path())?.is_none() {
+        return Ok(());
+    }
+    let rejected = async |expected: &str| {
+        let started = Standalone::start(oidc_options(&work, "https://127.0.0.1/listed")).await;
+        let message = format!("{:#}", started.err().context("the store started")?);
+        assert!(
+            message.contains(expected) && !message.contains("hush"),
+            "{message}"
+        );
+        anyhow::Ok(())
+    };
+    write_token(&work, "https://127.0.0.1/unlisted")?;
+    rejected("https://127.0.0.1/unlisted: add that URL to oidc_issuers").await?;
+    write_token(&work, "http://127.0.0.1/listed")?;
+    rejected("only to an https:// issuer").await?;
+    std::fs::write(work.path("token"), "hush")?;
+    rejected("expected a JWT").await?;
+    std::fs::write(work.path("root.pem"), "hush")?;
+    rejected("expected certificates in PEM form").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_nats_server_that_requires_tls_is_verified_by_its_name() -> anyhow::Result<()> {
+    let test = "a_nats_server_that_requires_tls_is_verified_by_its_name";
+    let Some(server) = find("nats-server").or_else(|| find("/usr/sbin/nats-server")) else {
+        skip(
+            test,
+            "nats-server is not installed (`make test-tools` installs it)",
+        );
+        return Ok(());
+    };
+    let work = Work::new()?;
+    let Some(authority) = Authority::new(test, work.directory.path())? else {
+        return Ok(());
+    };
+    authority.serve_at("nats", "DNS:localhost")?;
+    let roots = work.path("root.pem").to_string_lossy().into_owned();
+    let store = Standalone::start(Options {
+        environment: vec![("SSL_CERT_FILE".to_owned(), roots)],
+        ..Options::single()
+    })
+    .await?;
+    run(
+        test,
+        &store,
+        &work,
+        "features/nats_tls.py",
+        &server.to_string_lossy(),
+    )
+}
