@@ -80,8 +80,7 @@ cat >"$root/DEBIAN/control" <<CONTROL
 Package: ullage
 Version: $version
 Architecture: $architecture
-Maintainer: Ullage <https://github.com/ullage/ullage>
-Homepage: https://github.com/ullage/ullage
+Maintainer: Ullage maintainers <maintainers@ullage.invalid>
 Section: admin
 Priority: optional
 Depends: $libraries, passwd

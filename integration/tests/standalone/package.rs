@@ -176,7 +176,7 @@ impl Installed {
         let etc = self.etc.to_string_lossy();
         for variable in unit.lines().filter_map(|line| line.strip_prefix("Environment=")) {
             let (name, value) = variable.split_once('=').context("a variable without a value")?;
-            let value = match value.strip_prefix("%d/") {
+            let value = match value.strip_prefix("/run/credentials/%n/") {
                 Some(credential) => credentials[credential].replace("/etc/ullage", &etc),
                 None => value.replace("/var/lib", &self.data.to_string_lossy()),
             };

@@ -1,0 +1,53 @@
+#!/usr/bin/env bash
+# Boots systemd in a container without a network, installs Ullage there as from the tarball, and runs the shell blocks of
+# packaging/README.md. The container has this machine's /usr, read-only, and nothing else of it. Needs root.
+#   systemd_container.sh BINARY EMPTY_DIRECTORY
+set -euo pipefail
+binary=$(realpath "${1:?BINARY is missing}")
+root=$(realpath "${2:?EMPTY_DIRECTORY is missing}")/root
+cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
+
+mkdir -p "$root"/{usr/lib,etc/ullage,etc/systemd/system,srv,mnt/disk-2}
+cp -L /etc/os-release "$root/usr/lib/"
+cp -L /etc/os-release "$root/etc/"
+cp -P /{bin,sbin,lib*} "$root/"
+cp docs/examples/cluster/systemd/* packaging/units/* "$root/etc/systemd/system/"
+cp packaging/settings/* "$root/etc/ullage/"
+# With a machine id, systemd does not treat this as a first boot and enable every installed unit.
+systemd-id128 new >"$root/etc/machine-id"
+echo 'u ullage -' | systemd-sysusers --root "$root" -
+
+{
+    echo 'set -e'
+    # shellcheck disable=SC2016 # It is expanded in the container.
+    echo 'wait_for() { until [ -e "$1/ullage-device" ]; do sleep 0.1; done; }'
+    # Each block is followed by a wait for the first disk, so that the agent can learn of the second only by the reload.
+    awk '/^```sh$/ { inside = 1; next } /^```$/ { inside = 0; print "wait_for /srv/disk-1" } inside' packaging/README.md
+    cat <<'CHECKS'
+wait_for /mnt/disk-2/ullage
+[ "$(systemctl show --value -p NRestarts ullage-vendor-agent)" = 0 ]
+systemctl start ullage-backup.service
+[ -n "$(ls /var/lib/ullage-backup/)" ]
+touch /passed
+CHECKS
+} >"$root/readme.sh"
+cat >"$root/etc/systemd/system/readme.service" <<'UNIT'
+[Unit]
+SuccessAction=exit-force
+FailureAction=exit-force
+
+[Service]
+Type=oneshot
+TimeoutStartSec=100
+ExecStart=/bin/bash /readme.sh
+ExecStopPost=/bin/sh -c 'journalctl --no-pager >/journal'
+UNIT
+
+# The second disk is mounted before the agent starts, so the unit's sandbox applies to it.
+systemd-nspawn --quiet --directory "$root" --register=no --keep-unit --private-network --console=passive --link-journal=no \
+    --bind-ro=/usr --tmpfs=/usr/local --bind-ro="$binary:/usr/local/bin/ullage" --tmpfs=/mnt/disk-2 \
+    --boot -- systemd.unit=readme.service systemd.show_status=no || true
+if ! [ -e "$root/passed" ]; then
+    tail -n 100 "$root/journal" >&2
+    exit 1
+fi
