@@ -34,7 +34,7 @@ export JEMALLOC_SYS_WITH_LG_PAGE := 16
 endif
 
 .NOTPARALLEL:
-.PHONY: help run build build-needs test test-tools test-build test-unit test-cluster test-console test-upgrade test-compatibility test-kubernetes lint fmt scripts alerts chart console console-check clippy deny advisories bench dist package image
+.PHONY: help run build build-needs test test-tools test-build test-unit test-cluster test-console test-upgrade test-install test-compatibility test-kubernetes lint fmt scripts alerts chart console console-check clippy deny advisories bench dist package image
 
 help: ## This list.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "%-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -72,6 +72,9 @@ test-console: ## Only the console's tests, in Chromium (after `make build`).
 test-upgrade: build-needs ## A cluster of the release before goes over to today's and back while it is used (not in CI).
 	$(CARGO) build $(FLAGS) --bins
 	released=$$($(SCRIPTS)/released-binary.sh $(RELEASED)) && ULLAGE_RELEASED_BIN=$$released target/release/upgrade-test
+
+test-install: build-needs ## The `cargo install --git` of docs/operations.md, from this clone's last commit (not in CI).
+	$(SCRIPTS)/test-install.sh
 
 test-compatibility: build ## Other projects' S3 test suites against a store (SUITES='swift moto' for some): needs Debian (not in CI).
 	integration/compatibility/run.sh target/compatibility target/release/ullage $(SUITES)

@@ -45,7 +45,7 @@ groups:
         annotations:
           summary: "{{ $value }} chunks cannot be read"
           description: "No copy of them can be read now: what they belong to answers errors until a vendor is back."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/DataLost.md
+          runbook_url: https://docs.example.org/ullage/runbooks/DataLost.md
       - alert: UllageDataOnLastCopy
         expr: |
           max by (cluster, namespace) (ullage_metad_chunks{copies="last"}) > 0
@@ -54,7 +54,7 @@ groups:
         annotations:
           summary: "{{ $value }} chunks are down to their last copy"
           description: "They should have more, and are lost if the vendor that has it is."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/DataOnLastCopy.md
+          runbook_url: https://docs.example.org/ullage/runbooks/DataOnLastCopy.md
       - alert: UllageRepairStalled
         expr: |
           max by (cluster, namespace) (ullage_metad_oldest_short_chunk_seconds) > 3600
@@ -63,7 +63,7 @@ groups:
         annotations:
           summary: "A chunk has lacked a copy for {{ $value | humanizeDuration }}"
           description: "Missing copies are not made again, or very slowly."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/RepairStalled.md
+          runbook_url: https://docs.example.org/ullage/runbooks/RepairStalled.md
       - alert: UllageCopiesDamaged
         expr: |
           increase(ullage_agent_damaged_copies_total[1h]) > 0
@@ -72,7 +72,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has found damaged copies"
           description: "They are made again from others; the device that had them should be looked at."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/CopiesDamaged.md
+          runbook_url: https://docs.example.org/ullage/runbooks/CopiesDamaged.md
       - alert: UllageVendorDistrusted
         expr: |
           max by (cluster, namespace, vendor) (ullage_metad_vendor_distrusted) > 0
@@ -81,7 +81,7 @@ groups:
         annotations:
           summary: "{{ $labels.vendor }} has failed its audits"
           description: "It could not show, again and again, that it has what it is to have. Its copies are made again elsewhere, unless a class could not be kept without it."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/VendorDistrusted.md
+          runbook_url: https://docs.example.org/ullage/runbooks/VendorDistrusted.md
       - alert: UllageErasedCopyServed
         expr: |
           sum by (cluster, namespace) (increase(ullage_gateway_erased_copies_served_total[1h])) > 0
@@ -90,7 +90,7 @@ groups:
         annotations:
           summary: "A vendor still has copies that it has signed as erased"
           description: "Somebody took an object back, and a vendor's receipt for it is not true."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/ErasedCopyServed.md
+          runbook_url: https://docs.example.org/ullage/runbooks/ErasedCopyServed.md
       - alert: UllageReceiptsRefused
         expr: |
           sum by (cluster, namespace) (increase(ullage_gateway_receipts_refused_total[15m])) > 0
@@ -99,7 +99,7 @@ groups:
         annotations:
           summary: "Gateways refuse receipts of a vendor"
           description: "A vendor confirms what it was not sent: it is broken, or it lies."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/ReceiptsRefused.md
+          runbook_url: https://docs.example.org/ullage/runbooks/ReceiptsRefused.md
       - alert: UllageScrubOld
         expr: |
           max by (cluster, namespace, vendor) (ullage_metad_scrub_age_seconds) > 30 * 86400
@@ -108,7 +108,7 @@ groups:
         annotations:
           summary: "{{ $labels.vendor }} last verified all its copies {{ $value | humanizeDuration }} ago"
           description: "Bytes that rot are found late."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/ScrubOld.md
+          runbook_url: https://docs.example.org/ullage/runbooks/ScrubOld.md
       - alert: UllageBackupOld
         expr: |
           time() - max by (cluster, namespace) (ullage_metad_backup_timestamp_seconds) > 26 * 3600
@@ -117,7 +117,7 @@ groups:
         annotations:
           summary: "The last backup of the metadata is {{ $value | humanizeDuration }} old"
           description: "If all metadata nodes were lost, everything stored since would be."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/BackupOld.md
+          runbook_url: https://docs.example.org/ullage/runbooks/BackupOld.md
   - name: ullage-metadata
     rules:
       - alert: UllageMetadataNoLeader
@@ -140,7 +140,7 @@ groups:
         annotations:
           summary: "No metadata node leads"
           description: "Nothing can be written, and little read."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/MetadataNoLeader.md
+          runbook_url: https://docs.example.org/ullage/runbooks/MetadataNoLeader.md
       - alert: UllageMetadataQuorumAtRisk
         expr: |
           min by (cluster, namespace) (ullage_metad_raft_spare_voters) < 1
@@ -151,7 +151,7 @@ groups:
         annotations:
           summary: "The loss of one more metadata node stops the store"
           description: "As many metadata nodes are away as may be."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/MetadataQuorumAtRisk.md
+          runbook_url: https://docs.example.org/ullage/runbooks/MetadataQuorumAtRisk.md
       - alert: UllageMetadataDiskFull
         expr: |
           ullage_metad_disk_low == 1
@@ -160,7 +160,7 @@ groups:
         annotations:
           summary: "The disk of metadata node {{ $labels.instance }} is full"
           description: "Commands that add data are refused; deletes go on."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/MetadataDiskFull.md
+          runbook_url: https://docs.example.org/ullage/runbooks/MetadataDiskFull.md
       - alert: UllageMetadataDiskFilling
         expr: |
           predict_linear(ullage_metad_disk_free_bytes[6h], 4 * 86400) < 0
@@ -171,7 +171,7 @@ groups:
         annotations:
           summary: "The disk of metadata node {{ $labels.instance }} is full within four days"
           description: "As it went in the last six hours."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/MetadataDiskFilling.md
+          runbook_url: https://docs.example.org/ullage/runbooks/MetadataDiskFilling.md
       - alert: UllageRaftSyncSlow
         expr: |
           histogram_quantile(0.99, rate(ullage_metad_raft_sync_seconds_bucket[5m])) > 0.1
@@ -180,7 +180,7 @@ groups:
         annotations:
           summary: "The disk of metadata node {{ $labels.instance }} is slow: one sync in a hundred takes {{ $value | humanizeDuration }}"
           description: "Every write waits for it; at half a second, elections begin."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/RaftSyncSlow.md
+          runbook_url: https://docs.example.org/ullage/runbooks/RaftSyncSlow.md
       - alert: UllageRaftLeaderChanges
         expr: |
           max by (cluster, namespace) (increase(ullage_metad_raft_leader_changes_total[15m])) > 3
@@ -189,7 +189,7 @@ groups:
         annotations:
           summary: "The leadership of the metadata nodes changes often"
           description: "Each change holds up writes for a moment."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/RaftLeaderChanges.md
+          runbook_url: https://docs.example.org/ullage/runbooks/RaftLeaderChanges.md
       - alert: UllageMetadataOverloaded
         expr: |
           sum by (cluster, namespace) (
@@ -200,7 +200,7 @@ groups:
         annotations:
           summary: "Metadata nodes turn calls away"
           description: "More is asked of them than they can do; clients are told to slow down."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/MetadataOverloaded.md
+          runbook_url: https://docs.example.org/ullage/runbooks/MetadataOverloaded.md
   - name: ullage-s3
     rules:
       - alert: UllageS3ErrorBudget
@@ -217,7 +217,7 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of S3 requests fail"
           description: "At this rate, the errors that 99.9 % a month allows are used up in days."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/S3ErrorBudget.md
+          runbook_url: https://docs.example.org/ullage/runbooks/S3ErrorBudget.md
       - alert: UllageS3SlowDown
         expr: |
           sum by (cluster, namespace) (rate(ullage_gateway_requests_total{status="503"}[5m]))
@@ -229,7 +229,7 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of S3 requests are told to come again later"
           description: "Something is too small or away; the refusals say what."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/S3SlowDown.md
+          runbook_url: https://docs.example.org/ullage/runbooks/S3SlowDown.md
       - alert: UllageQuotaFull
         expr: |
           max by (cluster, namespace) (ullage_metad_buckets{quota="full"}) > 0
@@ -238,7 +238,7 @@ groups:
         annotations:
           summary: "{{ $value }} buckets have used up their quotas"
           description: "Writes to them are refused."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/QuotaFull.md
+          runbook_url: https://docs.example.org/ullage/runbooks/QuotaFull.md
   - name: ullage-bucket-rules
     rules:
       - alert: UllageDeliveriesStuck
@@ -249,7 +249,7 @@ groups:
         annotations:
           summary: "{{ $value }} targets of {{ $labels.kind }} do not take what is sent"
           description: "It waits in their queues, and is tried again."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/DeliveriesStuck.md
+          runbook_url: https://docs.example.org/ullage/runbooks/DeliveriesStuck.md
       - alert: UllageDeliveriesStuck
         expr: |
           max by (cluster, namespace, kind) (ullage_gateway_outbox_full_targets) > 0
@@ -258,7 +258,7 @@ groups:
         annotations:
           summary: "The queues of {{ $value }} targets of {{ $labels.kind }} are full"
           description: "Changes that would make an event are refused; new versions are not replicated."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/DeliveriesStuck.md
+          runbook_url: https://docs.example.org/ullage/runbooks/DeliveriesStuck.md
       - alert: UllageReplicasFailed
         expr: |
           sum by (cluster, namespace) (increase(ullage_gateway_outbox_deliveries_total{kind="replication",outcome="failed"}[1h])) > 0
@@ -267,7 +267,7 @@ groups:
         annotations:
           summary: "Replicas were given up"
           description: "Their destination lacks these versions until a resync."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/ReplicasFailed.md
+          runbook_url: https://docs.example.org/ullage/runbooks/ReplicasFailed.md
       - alert: UllageLifecycleBehind
         expr: |
           min by (cluster, namespace, of) (ullage_metad_lifecycle_backlog{of=~"due|walks"}) > 0
@@ -276,7 +276,7 @@ groups:
         annotations:
           summary: "Lifecycle rules have had a backlog ({{ $labels.of }}) for 12 hours"
           description: "Objects expire and change their class late."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/LifecycleBehind.md
+          runbook_url: https://docs.example.org/ullage/runbooks/LifecycleBehind.md
       - alert: UllageLifecycleClockBehind
         expr: |
           max by (cluster, namespace) (ullage_metad_lifecycle_clock_behind_seconds) > 0
@@ -285,7 +285,7 @@ groups:
         annotations:
           summary: "The leader's clock is {{ $value | humanizeDuration }} ahead of lifecycle rules"
           description: "They are catching up. If that clock is wrong, objects expire early."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/LifecycleClockBehind.md
+          runbook_url: https://docs.example.org/ullage/runbooks/LifecycleClockBehind.md
   - name: ullage-vendors
     rules:
       - alert: UllageRoomLow
@@ -298,7 +298,7 @@ groups:
         annotations:
           summary: "Little room is left"
           description: "Less than 15 % is free, or less than half and nothing within five days."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/RoomLow.md
+          runbook_url: https://docs.example.org/ullage/runbooks/RoomLow.md
       - alert: UllageRoomLow
         expr: |
           ullage:free_share < 0.05
@@ -307,7 +307,7 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the room is left"
           description: "Writes are about to be refused, and lost copies cannot be made again."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/RoomLow.md
+          runbook_url: https://docs.example.org/ullage/runbooks/RoomLow.md
       - alert: UllageVendorDead
         expr: |
           max by (cluster, namespace, vendor) (ullage_metad_vendor_state{state="dead"}) == 1
@@ -316,7 +316,7 @@ groups:
         annotations:
           summary: "Vendor {{ $labels.vendor }} is silent"
           description: "After ten minutes its copies are made again elsewhere."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/VendorDead.md
+          runbook_url: https://docs.example.org/ullage/runbooks/VendorDead.md
       - alert: UllageDeviceFailed
         expr: |
           ullage_agent_device_state{state=~"read_only|gone"} == 1
@@ -325,7 +325,7 @@ groups:
         annotations:
           summary: "Device {{ $labels.device }} of {{ $labels.instance }} is {{ $labels.state }}"
           description: "Nothing is stored on it; if it is gone, its copies are made again elsewhere."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/DeviceFailed.md
+          runbook_url: https://docs.example.org/ullage/runbooks/DeviceFailed.md
   - name: ullage-services
     rules:
       - alert: UllageCertificateExpiring
@@ -342,7 +342,7 @@ groups:
         annotations:
           summary: "The certificate ({{ $labels.use }}) of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
           description: "It should have been renewed by now."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/CertificateExpiring.md
+          runbook_url: https://docs.example.org/ullage/runbooks/CertificateExpiring.md
       - alert: UllageCertificateExpiring
         expr: |
           (
@@ -355,7 +355,7 @@ groups:
         annotations:
           summary: "The certificate ({{ $labels.use }}) of {{ $labels.instance }} ends within a day"
           description: "After that, others refuse to speak with it."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/CertificateExpiring.md
+          runbook_url: https://docs.example.org/ullage/runbooks/CertificateExpiring.md
       - alert: UllageTargetDown
         expr: |
           up{job=~".*ullage.*"} == 0
@@ -364,7 +364,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer Prometheus"
           description: "It is down, or cannot be reached from there."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/TargetDown.md
+          runbook_url: https://docs.example.org/ullage/runbooks/TargetDown.md
       - alert: UllageErrorLogged
         expr: |
           increase(ullage_metad_log_errors_total[10m]) > 0
@@ -376,7 +376,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has logged an error"
           description: "A line of level ERROR means that a person must look."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/ErrorLogged.md
+          runbook_url: https://docs.example.org/ullage/runbooks/ErrorLogged.md
       - alert: UllageVersionsMixed
         expr: |
           count by (cluster, namespace) (
@@ -389,4 +389,4 @@ groups:
         annotations:
           summary: "Services of {{ $value }} releases run side by side"
           description: "An upgrade stands still."
-          runbook_url: https://github.com/ullage/ullage/blob/main/docs/runbooks/VersionsMixed.md
+          runbook_url: https://docs.example.org/ullage/runbooks/VersionsMixed.md

@@ -1,0 +1,15 @@
+#!/usr/bin/env bash
+# Runs the `cargo install --git` command of docs/operations.md on the last commit of this clone, and starts the installed program.
+# To save time it uses this checkout's RocksDB and compiled dependencies, and does not optimise Ullage's own crates.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+
+root=$(mktemp -d)
+trap 'rm -rf "$root"' EXIT
+read -ra command < <(grep -o 'cargo install [^`]*' docs/operations.md)
+options=(--root "$root" --target-dir "$PWD/target" --rev "$(git rev-parse HEAD)" --config "$PWD/integration/crate-tests.toml")
+if [ -e .cargo/config.toml ]; then
+    options+=(--config "$PWD/.cargo/config.toml")
+fi
+"${command[@]/REPOSITORY_URL/file://$PWD}" "${options[@]}"
+"$root/bin/ullage" --version
