@@ -14,6 +14,7 @@ mod progress;
 mod service;
 mod standalone;
 mod text_file;
+mod toml_file;
 mod verify;
 
 use clap::{Parser, Subcommand};

@@ -216,7 +216,7 @@ impl MetadFile {
     pub fn parse(text: &str) -> Result<Self, Error> {
         let table = text
             .parse()
-            .map_err(|error: toml::de::Error| wrong("file", error.to_string()))?;
+            .map_err(|error: toml::de::Error| wrong("file", error.message()))?;
         Self::of_table(table)
     }
 

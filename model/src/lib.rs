@@ -12,6 +12,7 @@ pub mod ids;
 pub mod invariants;
 pub mod limits;
 pub mod namespace;
+pub mod parse_error;
 pub mod planted;
 pub mod rejection;
 pub mod session;

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
-use ullage_model::text;
+use ullage_model::{parse_error, text};
 use zeroize::Zeroizing;
 
 /// Longest file read, in bytes: keys and tokens are much shorter.
@@ -18,7 +18,7 @@ const BYTES_MAX: u64 = 64 * 1024;
 /// Which file, and that it cannot be read, is encoded otherwise, or may be read by others.
 pub fn read(path: &Path) -> Result<Zeroizing<String>, String> {
     let refused = |reason: &dyn Display| format!("{}: {reason}", path.display());
-    let file = File::open(path).map_err(|error| refused(&error))?;
+    let file = File::open(path).map_err(|error| format!("{}: {error}", parse_error::secret_path(path)))?;
     let metadata = file.metadata().map_err(|error| refused(&error))?;
     let mode = metadata.mode() & 0o777;
     if !private(mode, metadata.uid()) {

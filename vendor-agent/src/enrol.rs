@@ -307,7 +307,8 @@ fn of_stored(stored: &StoredCredentials, authority: Fingerprint) -> Result<Crede
 }
 
 fn read_token(path: &Path) -> Result<JoinToken, AgentError> {
-    let bytes = std::fs::read(path).map_err(AgentError::file("read", path))?;
+    let shown = ullage_model::parse_error::secret_path(path);
+    let bytes = std::fs::read(path).map_err(AgentError::file("read", Path::new(&shown)))?;
     let refused = |error: &dyn std::fmt::Display| AgentError::Config {
         key: "join_token_file",
         reason: format!("{}: {error}", path.display()),

@@ -3,7 +3,7 @@
 
 use super::Options;
 use super::credentials::variable;
-use crate::text_file;
+use crate::{text_file, toml_file};
 use serde::{Deserialize, Serialize};
 use std::cell::LazyCell;
 use std::io::ErrorKind;
@@ -31,7 +31,7 @@ impl Served {
         let file = data.join(ENDPOINT_FILE);
         let why = match text_file::read(&file).map(|text| toml::from_str::<Self>(&text)) {
             Ok(Ok(served)) => return Some(served),
-            Ok(Err(error)) => error.message().to_owned(),
+            Ok(Err(error)) => toml_file::cause(&error),
             Err(error) if error.kind() == ErrorKind::NotFound => return None,
             Err(error) => error.to_string(),
         };

@@ -1,7 +1,7 @@
 //! Settings in layers: a TOML file, over it what the environment and flags say. The command line's parser has
 //! laid flags over the environment already.
 
-use crate::{BadConfiguration, text_file};
+use crate::{BadConfiguration, text_file, toml_file};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::path::Path;
@@ -29,13 +29,13 @@ pub fn load<C: DeserializeOwned>(file: Option<&Path>, over: &impl Serialize) -> 
 fn read<C: DeserializeOwned>(file: &Path) -> Result<Table, BadConfiguration> {
     let bad = |error: String| BadConfiguration(format!("--config {}: {error}", file.display()));
     let text = text_file::read(file).map_err(|error| bad(error.to_string()))?;
-    // Its own errors show the line; only what is missing may come from elsewhere.
+    // Only errors from parsing the text have a position; only what is missing may come from elsewhere.
     if let Err(error) = toml::from_str::<C>(&text)
         && lacks(&error).is_none()
     {
-        return Err(bad(error.to_string()));
+        return Err(bad(toml_file::describe(&error, &text)));
     }
-    toml::from_str(&text).map_err(|error| bad(error.to_string()))
+    toml::from_str(&text).map_err(|error| bad(toml_file::describe(&error, &text)))
 }
 
 fn lay_over(table: &mut Table, over: Table) {
@@ -56,7 +56,7 @@ fn lacks(error: &toml::de::Error) -> Option<&str> {
 }
 
 fn explain(file: Option<&Path>, error: &toml::de::Error) -> BadConfiguration {
-    let message = error.to_string().trim().replace('\n', " ");
+    let message = toml_file::cause(error);
     match (lacks(error), file) {
         // Of the settings at the top; those of a device or the like are named by the message.
         (Some(name), file) if message == error.message() => missing(file, name),

@@ -13,12 +13,12 @@
 use super::settings::{DEVICE_BYTES_MIN, DEVICES_PER_VENDOR, Settings, VENDORS};
 use crate::admin::{CREDENTIALS_FILE, Credentials, ENDPOINT_FILE, Served};
 use crate::keygen::{write_private, write_secret};
-use crate::{BadConfiguration, text_file};
+use crate::{BadConfiguration, text_file, toml_file};
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
-use ullage_model::text;
+use ullage_model::{parse_error, text};
 
 /// Part of a file system's free bytes that a store made without `--device-capacity` leaves to others, in
 /// percent; the metadata service lives from it too.
@@ -138,8 +138,10 @@ fn root_keys() -> anyhow::Result<Option<Credentials>> {
 fn secret(name: &str) -> anyhow::Result<Option<String>> {
     let secret = match (std::env::var(name), std::env::var(format!("{name}_FILE"))) {
         (Ok(text), Err(_)) => text,
-        (Err(_), Ok(path)) => text_file::read(Path::new(&path))
-            .map_err(|error| BadConfiguration(format!("{name}_FILE: cannot read {path}: {error}")))?,
+        (Err(_), Ok(path)) => text_file::read(Path::new(&path)).map_err(|error| {
+            let path = parse_error::secret_path(Path::new(&path));
+            BadConfiguration(format!("{name}_FILE: cannot read {path}: {error}"))
+        })?,
         (Err(_), Err(_)) => return Ok(None),
         (Ok(_), Ok(_)) => {
             anyhow::bail!(BadConfiguration(format!(
@@ -213,8 +215,13 @@ fn lock(root: &Path) -> anyhow::Result<File> {
 }
 
 fn reopen(file: &Path, text: &str, settings: &Settings) -> anyhow::Result<Settled> {
-    let settled: Settled = toml::from_str(text)
-        .map_err(|error| BadConfiguration(format!("{}: {}", file.display(), error.message())))?;
+    let settled: Settled = toml::from_str(text).map_err(|error| {
+        BadConfiguration(format!(
+            "{}: {}",
+            file.display(),
+            toml_file::describe(&error, text)
+        ))
+    })?;
     let vendors = settings.vendors.unwrap_or(settled.vendors);
     let devices_per_vendor = settings.devices_per_vendor.unwrap_or(settled.devices_per_vendor);
     let told = [

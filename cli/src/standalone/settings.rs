@@ -1,7 +1,7 @@
 //! Settings of `ullage standalone`: a TOML file, then the environment, then flags; what cannot be is refused by
 //! the name of its flag.
 
-use crate::{BadConfiguration, text_file};
+use crate::{BadConfiguration, text_file, toml_file};
 use clap::builder::BoolishValueParser;
 use serde::Deserialize;
 use std::net::SocketAddr;
@@ -354,7 +354,7 @@ fn domain(text: &str) -> Result<String, String> {
 fn read(path: &Path) -> anyhow::Result<Options> {
     let bad = |error: String| BadConfiguration(format!("--config {}: {error}", path.display()));
     let text = text_file::read(path).map_err(|error| bad(error.to_string()))?;
-    Ok(toml::from_str(&text).map_err(|error| bad(error.to_string()))?)
+    Ok(toml::from_str(&text).map_err(|error| bad(toml_file::describe(&error, &text)))?)
 }
 
 #[cfg(test)]

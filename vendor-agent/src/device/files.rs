@@ -31,7 +31,7 @@ pub(super) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, A
         .map(Some)
         .map_err(|error| AgentError::Foreign {
             path: path.to_owned(),
-            reason: error.to_string(),
+            reason: ullage_model::parse_error::redact(&error.to_string()),
         })
 }
 

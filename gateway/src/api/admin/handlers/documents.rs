@@ -5,7 +5,7 @@ use crate::api::admin::error::{AdminError, Result};
 use http::StatusCode;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use ullage_model::text;
+use ullage_model::{parse_error, text};
 
 /// The document that came with a request.
 pub(in crate::api::admin) fn document<T: DeserializeOwned>(call: &Call) -> Result<T> {
@@ -17,7 +17,7 @@ pub(in crate::api::admin) fn read<T: DeserializeOwned>(document: &[u8]) -> Resul
     let wrong =
         |error: &dyn std::fmt::Display| AdminError::invalid(format!("the document cannot be read: {error}"));
     let text = text::decode(document).map_err(|error| wrong(&error))?;
-    serde_json::from_str(&text).map_err(|error| wrong(&error))
+    serde_json::from_str(&text).map_err(|error| wrong(&parse_error::redact(&error.to_string())))
 }
 
 /// An answer as JSON.
