@@ -428,7 +428,17 @@ async fn create_user(client: &Client, user: &NewUser) -> anyhow::Result<Value> {
         secret_key: &keys.secret_key,
         policy: policy_named(&user.policy)?,
     };
-    let answer = client.post("/v1/users", &body).await?;
+    let mut answer = client.post("/v1/users", &body).await?;
+    let (policy, rights) = match user.policy.as_str() {
+        "readwrite" => ("readwrite", "every S3 action on every bucket of its account"),
+        "readonly" => ("readonly", "read and list every bucket of its account"),
+        "none" => ("none", "only what bucket policies and ACLs grant"),
+        _ => ("document", "what the policy document allows"),
+    };
+    if let Some(made) = answer.as_object_mut() {
+        made.insert("policy".to_owned(), policy.into());
+        made.insert("rights".to_owned(), rights.into());
+    }
     Ok(user.keys.shown(answer, keys))
 }
 

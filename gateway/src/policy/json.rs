@@ -23,8 +23,13 @@ impl Json {
     /// # Errors
     /// When the text is not JSON, nests too deep, or has a field twice.
     pub(super) fn parse(text: &str) -> Result<Self> {
-        serde_json::from_str(unmarked(text))
-            .map_err(|error| PolicyError::new(format!("Policies must be valid JSON: {error}.")))
+        let read = |text: &str| {
+            serde_json::from_str::<Self>(text)
+                .map_err(|error| PolicyError::new(format!("Policies must be valid JSON: {error}.")))
+        };
+        // The text is checked as it was written, so that an error has the right column.
+        read(unmarked(text))?;
+        read(&quote_inexact_numbers(unmarked(text)))
     }
 
     /// What kind of value it is, for messages.
@@ -82,6 +87,37 @@ impl Json {
         }
         values.iter().map(|value| value.text(element)).collect()
     }
+}
+
+/// Puts quotes around the numbers in valid JSON whose text a parser would change, such as `1.10` and `1e3`. Conditions compare
+/// the text, and treat a number and a string alike.
+pub(crate) fn quote_inexact_numbers(json: &str) -> String {
+    let mut quoted = String::with_capacity(json.len());
+    let mut rest = json;
+    while let Some(start) = rest.find(|it: char| it == '"' || it == '-' || it.is_ascii_digit()) {
+        let (before, token) = rest.split_at(start);
+        let is_string = token.starts_with('"');
+        let length = if is_string {
+            let mut is_escaped = true;
+            let end = token.bytes().position(|byte| {
+                let is_end = byte == b'"' && !is_escaped;
+                is_escaped = byte == b'\\' && !is_escaped;
+                is_end
+            });
+            end.map(|end| end + 1)
+        } else {
+            token.find(|it: char| !it.is_ascii_digit() && !"+-.eE".contains(it))
+        };
+        let (token, after) = token.split_at(length.unwrap_or(token.len()));
+        let is_exact = is_string
+            || token
+                .parse::<i64>()
+                .is_ok_and(|number| number.to_string() == token);
+        let quote = if is_exact { "" } else { "\"" };
+        quoted.extend([before, quote, token, quote]);
+        rest = after;
+    }
+    quoted + rest
 }
 
 impl<'de> Deserialize<'de> for Json {
@@ -147,6 +183,14 @@ impl<'de> Visitor<'de> for JsonVisitor {
 #[cfg(test)]
 mod tests {
     use super::Json;
+
+    #[test]
+    fn numbers_keep_their_text() {
+        let written = r#"["a\"1.0\\", 1.10, 1e3, -0, 123456789012345678901234, 7, true]"#;
+        let expected = r#"["a\"1.0\\", "1.10", "1e3", "-0", "123456789012345678901234", 7, true]"#;
+        assert_eq!(super::quote_inexact_numbers(written), expected);
+        assert_eq!(Json::parse("1.10").ok(), Some(Json::Text("1.10".to_owned())));
+    }
 
     #[test]
     fn a_byte_order_mark_is_no_part_of_a_document() {

@@ -24,6 +24,7 @@ mod value;
 pub use action::{Act, Action};
 pub use document::{Policy, PolicyKind};
 pub use evaluate::{Ask, Decision, Identity, Policies, evaluate, may_be_allowed};
+pub(crate) use json::quote_inexact_numbers;
 pub use key::{ConditionKey, Fact, Facts};
 pub use named_facts::NamedFacts;
 pub use principal::{Member, Principal, Reach};

@@ -3,9 +3,9 @@
 use crate::time::UnixMs;
 use std::net::IpAddr;
 
-/// A decimal number.
+/// A decimal number, with or without an exponent.
 pub(super) fn number(text: &str) -> Option<f64> {
-    let valid = |byte: u8| byte.is_ascii_digit() || matches!(byte, b'+' | b'-' | b'.');
+    let valid = |byte: u8| byte.is_ascii_digit() || matches!(byte, b'+' | b'-' | b'.' | b'e' | b'E');
     let number: f64 = text.trim().parse().ok()?;
     (text.trim().bytes().all(valid) && number.is_finite()).then_some(number)
 }
@@ -25,6 +25,12 @@ pub(super) fn date(text: &str) -> Option<i64> {
     let text = text.trim();
     if text.len() > 4 && text.bytes().all(|byte| byte.is_ascii_digit()) {
         return text.parse::<i64>().ok()?.checked_mul(1000);
+    }
+    // JSON writers may give whole seconds as `1.7e9` or `1700000000.0`.
+    if text.contains(['.', 'e', 'E'])
+        && let Some(seconds) = number(text)
+    {
+        return date(&seconds.to_string().parse::<u64>().ok()?.to_string());
     }
     let (day, time) = match text.split_once(['T', 't']) {
         Some((day, time)) => (day, Some(time)),

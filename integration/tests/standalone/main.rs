@@ -33,3 +33,4 @@ mod put_get;
 mod secrecy;
 mod service_config;
 mod systemd;
+mod typed_input;

@@ -1,6 +1,7 @@
 //! The document that `ullage admin apply` takes: what it may say, and that it is sound by itself. What the store makes of
 //! it is not known here.
 
+use super::yaml::{self, Node};
 use crate::{BadConfiguration, text_file};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
@@ -8,12 +9,15 @@ use serde_json::{Map, Number, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
+use ullage_gateway::config::Secret;
 use ullage_model::{text, units};
 
 /// What stands for standard input in the place of a file.
 const STANDARD_INPUT: &str = "-";
 /// Policies of users that need no document.
 const BUILT_IN: [&str; 3] = ["readwrite", "readonly", "none"];
+/// Keys that may be empty, because all their entries may be commented out.
+const HEADINGS: [&str; 5] = ["classes", "policies", "users", "buckets", "quota"];
 
 /// What a store should have. What it does not say stays as it is.
 #[derive(Debug, Default, Deserialize)]
@@ -29,6 +33,9 @@ pub(super) struct Document {
     pub(super) users: Vec<User>,
     #[serde(deserialize_with = "or_empty")]
     pub(super) buckets: Vec<Bucket>,
+    /// The text that was parsed, from which policies take their scalars.
+    #[serde(skip)]
+    source: Secret,
 }
 
 /// A class, as `ullage admin class set` has it.
@@ -62,7 +69,7 @@ pub(super) struct Class {
 pub(super) struct NamedPolicy {
     name: String,
     /// As in a policy's document; the names of their elements may be in lower case, and in the plural.
-    statements: Vec<Map<String, Value>>,
+    statements: Vec<Node>,
 }
 
 /// A user with its access key.
@@ -78,7 +85,7 @@ pub(super) struct User {
     #[serde(alias = "secretKeyFile")]
     secret_key_file: Option<PathBuf>,
     /// A built-in name, a name of `policies`, or a document.
-    policy: Option<Value>,
+    policy: Option<Node>,
 }
 
 /// A bucket.
@@ -90,7 +97,7 @@ pub(super) struct Bucket {
     #[serde(default, deserialize_with = "versioning")]
     pub(super) versioning: Option<bool>,
     /// A name of `policies`, or a document.
-    policy: Option<Value>,
+    policy: Option<Node>,
     #[serde(default, deserialize_with = "or_empty")]
     pub(super) quota: Quota,
 }
@@ -128,11 +135,14 @@ impl Document {
     /// Reads YAML, of which JSON is a part.
     fn parse(text: &str) -> Result<Self, String> {
         // A template may have left nothing but comments.
-        let document: Option<Self> = serde_saphyr::from_str(text).map_err(|error| {
-            let error = error.to_string();
-            error.trim_start_matches("error: ").to_owned()
-        })?;
-        let document = document.unwrap_or_default();
+        let Some(tree) = yaml::parse::<Node>(text)? else {
+            return Ok(Self::default());
+        };
+        tree.reject_absorbed_secrets()?;
+        let mut document: Self = yaml::parse(text)?.unwrap_or_default();
+        // This names keys, so it runs after unknown keys, which may be parts of a secret, have been rejected.
+        tree.reject_empty_values(&HEADINGS)?;
+        document.source = text.to_owned().into();
         document.check()?;
         Ok(document)
     }
@@ -152,7 +162,7 @@ impl Document {
             if BUILT_IN.contains(&policy.name.as_str()) {
                 return Err(format!("policy {:?}: this name is built in", policy.name));
             }
-            policy.document()?;
+            policy.document(self.source.expose())?;
         }
         for user in &self.users {
             self.policy_of_user(user)?;
@@ -172,44 +182,49 @@ impl Document {
 
     /// What a user may do, as the admin API takes it: a built-in name or a document.
     pub(super) fn policy_of_user(&self, user: &User) -> Result<Option<Value>, String> {
-        match &user.policy {
-            Some(Value::String(name)) if BUILT_IN.contains(&name.as_str()) => Ok(user.policy.clone()),
-            policy => {
-                let policy = self.policy(policy.as_ref());
-                policy.map_err(|error| {
-                    format!("user {:?}: {error}, nor readwrite, readonly or none", user.name())
-                })
-            }
+        match self.as_json(user.policy.as_ref())? {
+            Some(Value::String(name)) if BUILT_IN.contains(&name.as_str()) => Ok(Some(name.into())),
+            policy => self
+                .policy(policy)
+                .map_err(|error| format!("user {:?}: {error}, nor readwrite, readonly or none", user.name())),
         }
     }
 
     /// The document of a bucket's policy.
     pub(super) fn policy_of_bucket(&self, bucket: &Bucket) -> Result<Option<Value>, String> {
-        let policy = self.policy(bucket.policy.as_ref());
+        let policy = self.policy(self.as_json(bucket.policy.as_ref())?);
         policy.map_err(|error| format!("bucket {:?}: {error}", bucket.name))
     }
 
-    fn policy(&self, given: Option<&Value>) -> Result<Option<Value>, String> {
+    fn as_json(&self, policy: Option<&Node>) -> Result<Option<Value>, String> {
+        policy
+            .map(|policy| policy.to_json(self.source.expose()))
+            .transpose()
+    }
+
+    fn policy(&self, given: Option<Value>) -> Result<Option<Value>, String> {
         match given {
-            None | Some(Value::Null) => Ok(None),
-            Some(document @ Value::Object(_)) => Ok(Some(document.clone())),
-            Some(Value::String(name)) => match self.policies.iter().find(|policy| policy.name == *name) {
-                Some(policy) => policy.document().map(Some),
+            None | Some(Value::Object(_)) => Ok(given),
+            Some(Value::String(name)) => match self.policies.iter().find(|policy| policy.name == name) {
+                Some(policy) => policy.document(self.source.expose()).map(Some),
                 None => Err(format!("policy {name:?} is not among `policies`")),
             },
-            Some(other) => Err(format!("policy {other} is neither a name nor a document")),
+            Some(_) => Err("the policy is neither a name nor a document".to_owned()),
         }
     }
 }
 
 impl NamedPolicy {
     /// Its document, as Amazon writes them.
-    fn document(&self) -> Result<Value, String> {
-        let statement = |given: &Map<String, Value>| {
+    fn document(&self, source: &str) -> Result<Value, String> {
+        let statement = |node: &Node| {
+            let Value::Object(given) = node.to_json(source)? else {
+                return Err(node.error("a statement must be a mapping with an effect, actions and resources"));
+            };
             let mut statement = Map::new();
             for (name, value) in given {
-                let element = element(name);
-                if statement.insert(element.to_owned(), value.clone()).is_some() {
+                let element = element(&name);
+                if statement.insert(element.to_owned(), value).is_some() {
                     return Err(format!("policy {:?}: a statement has {element} twice", self.name));
                 }
             }
@@ -301,7 +316,7 @@ fn whole<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::E
 /// `enabled`, `suspended` or `off`, or whether it is on.
 fn versioning<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<bool>, D::Error> {
     match Option::<Value>::deserialize(deserializer)? {
-        None | Some(Value::Null) => Ok(None),
+        None => Ok(None),
         Some(Value::Bool(on)) => Ok(Some(on)),
         Some(Value::String(text)) if text.eq_ignore_ascii_case("enabled") => Ok(Some(true)),
         Some(Value::String(text)) if ["suspended", "off"].contains(&&*text.to_ascii_lowercase()) => {

@@ -3,6 +3,7 @@
 
 mod document;
 mod plan;
+mod yaml;
 
 use super::client::{Client, Refused, Unreachable};
 use super::print::Table;
@@ -119,6 +120,7 @@ pub(super) fn table(answer: &Value) -> Table {
             ("NAME", "/name"),
             ("CHANGE", "/change"),
             ("SETTINGS", "/settings"),
+            ("POLICY", "/policy"),
         ],
     )
 }

@@ -19,18 +19,24 @@ pub(super) struct Change {
     /// The settings that it gets; of a new one, all that the document names.
     pub(super) settings: Vec<&'static str>,
     pub(super) is_new: bool,
+    /// The policy that a user gets, as `user list` names it.
+    policy: Option<String>,
     requests: Vec<(Method, String, Value)>,
 }
 
 impl Change {
     /// For programs.
     pub(super) fn view(&self) -> Value {
-        json!({
+        let mut view = json!({
             "kind": self.kind,
             "name": self.name,
             "change": if self.is_new { "made" } else { "changed" },
             "settings": self.settings,
-        })
+        });
+        if let Some(policy) = &self.policy {
+            view["policy"] = policy.as_str().into();
+        }
+        view
     }
 
     pub(super) async fn make(self, client: &Client) -> anyhow::Result<()> {
@@ -132,6 +138,7 @@ fn change_of_class(name: &str, wanted: &Class, known: Option<&Value>) -> anyhow:
         name: name.to_owned(),
         settings,
         is_new: known.is_none(),
+        policy: None,
         requests: vec![(Method::PUT, format!("/v1/classes/{name}"), body)],
     }))
 }
@@ -145,12 +152,17 @@ async fn change_of_user(
     let (name, access_key) = (user.name(), user.access_key.as_str());
     let policy = document.policy_of_user(user).map_err(BadConfiguration)?;
     let secret_key = user.secret_key()?;
+    let policy_name = policy
+        .as_ref()
+        .map_or("readwrite", |policy| policy.as_str().unwrap_or("document"));
+    let policy_name = policy_name.to_owned();
     let change = |settings, is_new, request| {
         Some(Change {
             kind: "user",
             name: name.to_owned(),
             settings,
             is_new,
+            policy: Some(policy_name.clone()),
             requests: vec![request],
         })
     };
@@ -188,12 +200,29 @@ async fn change_of_user(
     }
     let Some(policy) = policy else { return Ok(None) };
     let now = client.get("/v1/users/policy", &[("user", name)]).await?;
-    if now["policy"] == policy {
+    if is_same_policy(&now["policy"], &policy) {
         return Ok(None);
     }
     let body = json!({ "user": name, "policy": policy });
     let request = (Method::PUT, "/v1/users/policy".to_owned(), body);
     Ok(change(vec!["policy"], false, request))
+}
+
+/// Compares a stored policy with one from the document, in which every scalar is a string.
+fn is_same_policy(stored: &Value, wanted: &Value) -> bool {
+    match (stored, wanted) {
+        (Value::Number(number), Value::String(text)) => number.to_string() == *text,
+        (Value::Bool(truth), Value::String(text)) => truth.to_string() == *text,
+        (Value::Array(stored), Value::Array(wanted)) => {
+            stored.len() == wanted.len() && stored.iter().zip(wanted).all(|(a, b)| is_same_policy(a, b))
+        }
+        (Value::Object(stored), Value::Object(wanted)) => {
+            let is_same =
+                |(name, a): (&String, &Value)| wanted.get(name).is_some_and(|b| is_same_policy(a, b));
+            stored.len() == wanted.len() && stored.iter().all(is_same)
+        }
+        _ => stored == wanted,
+    }
 }
 
 /// Requires that an access key has this secret. The store never tells one, but takes what is signed with it.
@@ -207,7 +236,12 @@ async fn check_secret(
         access_key: access_key.to_owned(),
         secret_key,
     };
-    match client.signing_with(keys).get("/v1/fat/user", &[]).await {
+    // No bucket name sorts after `~`, so the store has nothing to scan.
+    match client
+        .signing_with(keys)
+        .get("/v1/fat/user", &[("after", "~/")])
+        .await
+    {
         Err(error) if is_answered(&error, StatusCode::FORBIDDEN) => bail!(
             "user {name}: the access key {access_key} has another secret key than the document says. Secrets do not \
              change: give a new pair of keys to a user of another name, and delete the old one with `ullage admin key delete`"
@@ -224,7 +258,9 @@ fn change_of_bucket(wanted: &Bucket, policy: Option<Value>, known: Option<&Value
         settings.push("versioning");
         body["versioning"] = if versioning { "enabled" } else { "suspended" }.into();
     }
-    if let Some(policy) = policy.filter(|policy| known.is_none_or(|known| known["policy"] != *policy)) {
+    if let Some(policy) =
+        policy.filter(|policy| known.is_none_or(|known| !is_same_policy(&known["policy"], policy)))
+    {
         settings.push("policy");
         body["policy"] = policy;
     }
@@ -246,6 +282,7 @@ fn change_of_bucket(wanted: &Bucket, policy: Option<Value>, known: Option<&Value
         name: wanted.name.clone(),
         settings,
         is_new: known.is_none(),
+        policy: None,
         requests,
     })
 }

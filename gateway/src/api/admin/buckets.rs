@@ -149,7 +149,9 @@ pub(super) async fn show(call: &Call, name: &str) -> Result<OneBucket> {
         .await?;
     Ok(OneBucket {
         bucket: Bucket::new(row, usage),
-        policy: policy.map(|text| serde_json::from_str(&text).unwrap_or(Value::String(text))),
+        policy: policy.map(|text| {
+            serde_json::from_str(&crate::policy::quote_inexact_numbers(&text)).unwrap_or(Value::String(text))
+        }),
     })
 }
 

@@ -52,7 +52,9 @@ impl From<UserRow> for UserPolicyView {
         Self {
             user: row.user.0,
             policy: match &row.policy {
-                UserPolicy::Document(text) => serde_json::from_str(text).unwrap_or_else(|_| named()),
+                UserPolicy::Document(text) => {
+                    serde_json::from_str(&policy::quote_inexact_numbers(text)).unwrap_or_else(|_| named())
+                }
                 UserPolicy::ReadWrite | UserPolicy::ReadOnly | UserPolicy::None => named(),
             },
             name: row.name,
