@@ -37,6 +37,7 @@ const DATA_KEY: &[u8] = b"data key";
 const SECRET: &[u8] = b"user secret";
 const OFFER: &[u8] = b"offer of a release";
 const TOKEN: &[u8] = b"session token";
+const CURSOR: &[u8] = b"listing cursor";
 const KMS_KEY: &[u8] = b"KMS key";
 const EARLIER_KEK: &[u8] = b"earlier KEK";
 
@@ -242,6 +243,16 @@ impl Kek {
     /// When it was sealed under no key of the file, for somebody else, or was changed.
     pub fn open_token(&self, bound_to: &[u8], sealed: &[u8]) -> Result<Zeroizing<Vec<u8>>, Error> {
         self.open_from_client(TOKEN, bound_to, sealed)
+    }
+
+    /// Encrypts the position of a listing, which the client may return but must not read.
+    pub(crate) fn seal_cursor(&self, bound_to: &[u8], cursor: &[u8], random: &dyn Randomness) -> Bytes {
+        self.current().seal(CURSOR, bound_to, cursor, random).bytes
+    }
+
+    /// The inverse of [`Kek::seal_cursor`].
+    pub(crate) fn open_cursor(&self, bound_to: &[u8], sealed: &[u8]) -> Result<Zeroizing<Vec<u8>>, Error> {
+        self.open_from_client(CURSOR, bound_to, sealed)
     }
 
     /// Fresh material for a version of a KMS key.

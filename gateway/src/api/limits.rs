@@ -14,12 +14,16 @@ pub const DOCUMENT_MEMORY: u64 = 64 * 1024 * 1024;
 pub const ANONYMOUS_MEMORY: u64 = 16 * 1024 * 1024;
 /// Memory for listings while they are made and taken by their clients, in bytes.
 pub const LISTING_MEMORY: u64 = 128 * 1024 * 1024;
-/// What one select is admitted with, in bytes: for the largest statement, record and result of `select/limits.rs`.
-pub const SELECT_BYTES: u64 = 48 * 1024 * 1024;
-/// Memory for the selects that run at once, each on a thread, in bytes.
-pub const SELECT_MEMORY: u64 = 8 * SELECT_BYTES;
+/// Selects that any one account may run at once. Each takes a thread, and up to 48 MiB at the limits of `select/limits.rs`.
+pub const SELECT_SLOTS: usize = 8;
 /// Memory for the Parquet footers and pages of all selects, in bytes.
 pub const SELECT_PAGE_MEMORY: u64 = 256 * 1024 * 1024;
+/// Additional slots for accounts that would otherwise be kept out by another account's selects.
+pub const SELECT_RESERVE_SLOTS: usize = 4;
+/// Additional memory for the Parquet pages of those accounts, in bytes.
+pub const SELECT_RESERVE_PAGE_MEMORY: u64 = 64 * 1024 * 1024;
+/// An account may use a reserve until it holds, in total, the reserve divided by this number.
+pub const SELECT_RESERVE_SHARES: usize = 2;
 /// Bytes of a listed object's elements at most, with the longest key percent-encoded; and of a bucket's.
 pub const LISTED_BYTES: (u64, u64) = (4 * 1024, 256);
 /// How long an answer may take until its head is sent, and whitespace each time this has passed again, where S3 does so
@@ -46,8 +50,10 @@ pub const FAT_CHUNKS_SHOWN_MAX: usize = 100_000;
 pub const ADMIN_PAGE_BUCKETS: usize = 1000;
 /// Copies in one page of the admin API.
 pub const ADMIN_PAGE_COPIES: usize = 1000;
-/// Objects looked at for one page of a user's FAT.
+/// Most objects on one page of a user's FAT, and rows that one query for it scans.
 pub const ADMIN_PAGE_OBJECTS: usize = 1000;
+/// A request for a user's own objects scans at least this many rows, and fewer than twice as many, unless its page is full.
+pub const ADMIN_SCAN_ROWS: usize = 10_000;
 
 const _: () = assert!(ADMIN_PAGE_BUCKETS <= ullage_model::limits::LIST_PAGE_KEYS_MAX);
 const _: () = assert!(DOCUMENT_MEMORY >= crate::api::s3::limits::COMPLETE_BODY_MAX);

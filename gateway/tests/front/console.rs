@@ -17,7 +17,7 @@ const FORM: (&str, &str) = ("content-type", "application/x-www-form-urlencoded")
 const USER_SECRET: &str = "long enough";
 
 #[derive(Clone)]
-struct Browser {
+pub(super) struct Browser {
     client: Client,
     cookie: String,
     token: String,
@@ -32,7 +32,7 @@ impl Browser {
         }
     }
 
-    async fn of(gateway: &Gateway, access_key: &str, secret: &str) -> Self {
+    pub(super) async fn of(gateway: &Gateway, access_key: &str, secret: &str) -> Self {
         let mut browser = Self::new(gateway);
         let answer = browser.sign_in(access_key, secret, &[JSON]).await.expect(200);
         browser.keep(&answer);
@@ -65,11 +65,17 @@ impl Browser {
         self.send("POST", "session", headers, &keys.to_string()).await
     }
 
-    async fn ask(&self, method: &str, route: &str) -> Answer {
+    pub(super) async fn ask(&self, method: &str, route: &str) -> Answer {
         self.send(method, route, &[], "").await
     }
 
-    async fn send(&self, method: &str, route: &str, headers: &[(&str, &str)], body: &str) -> Answer {
+    pub(super) async fn send(
+        &self,
+        method: &str,
+        route: &str,
+        headers: &[(&str, &str)],
+        body: &str,
+    ) -> Answer {
         self.open(method, &format!("/console/api/{route}"), headers, body)
             .await
     }

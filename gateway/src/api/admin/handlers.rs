@@ -7,6 +7,7 @@ mod classes;
 mod documents;
 mod encryption;
 mod fat;
+mod own_objects;
 mod proof;
 mod reservations;
 mod room;
@@ -81,7 +82,7 @@ impl AdminApi {
             Route::LocalFat(vendor) => json(&fat::local_fat(call, local_fats, vendor).await?),
             Route::FatOfVendor(vendor) => json(&fat::of_vendor(call, vendor).await?),
             Route::FatOfObject => json(&fat::of_object(call).await?),
-            Route::FatOfUser => json(&fat::of_user(call).await?),
+            Route::FatOfUser => json(&fat::of_user(call, &*self.shared.random).await?),
             Route::FatLost => json(&fat::lost(call).await?),
             Route::Classes => json(&classes::list(call).await?),
             Route::SetClass(name) => json(&classes::set(call, name).await?),

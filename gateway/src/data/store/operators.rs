@@ -139,6 +139,23 @@ impl Store {
             .collect())
     }
 
+    /// Encrypts a listing cursor for `user`. Every gateway of the cluster can open it.
+    pub(crate) fn seal_cursor(&self, user: UserId, cursor: &[u8]) -> bytes::Bytes {
+        let context = &self.engine.context;
+        context
+            .kek
+            .seal_cursor(&user.0.to_be_bytes(), cursor, &*context.random)
+    }
+
+    /// The inverse of [`Store::seal_cursor`]. Returns `None` if the cursor was modified or belongs to another user.
+    pub(crate) fn open_cursor(&self, user: UserId, sealed: &[u8]) -> Option<zeroize::Zeroizing<Vec<u8>>> {
+        self.engine
+            .context
+            .kek
+            .open_cursor(&user.0.to_be_bytes(), sealed)
+            .ok()
+    }
+
     /// The FAT of one user's objects. See `Query::UserObjects`.
     ///
     /// # Errors

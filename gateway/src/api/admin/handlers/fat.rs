@@ -1,6 +1,6 @@
 //! What the FAT says of a vendor, an object or a user, and what a vendor's local FAT says.
 
-use super::users;
+use super::{own_objects, users};
 use crate::api::admin::Call;
 use crate::api::admin::error::{AdminError, Result};
 use crate::api::admin::fat_views::{
@@ -12,6 +12,7 @@ use crate::cluster::local_fats::LocalFats;
 use crate::data::get::ObjectName;
 use crate::data::settings::Bucket;
 use crate::data::store::{self, Store};
+use crate::environment::Randomness;
 use std::sync::Arc;
 use ullage_model::ids::{CopyId, UserId, VendorId, VersionId, VersionName};
 use ullage_model::namespace::rows::VersionRow;
@@ -101,8 +102,11 @@ impl<'a> SpanPages<'a> {
 }
 
 /// A page of a user's objects.
-pub(super) async fn of_user(call: &Call) -> Result<UserObjects> {
+pub(super) async fn of_user(call: &Call, random: &dyn Randomness) -> Result<UserObjects> {
     let user = user_asked_for(call).await?;
+    if !call.caller.is_root() {
+        return own_objects::page(call, random).await;
+    }
     let page = call
         .store
         .user_objects(user, after_object(call)?, ADMIN_PAGE_OBJECTS);
@@ -169,7 +173,7 @@ pub(super) fn no_such(bucket: &Bucket, name: &ObjectName) -> AdminError {
 }
 
 /// Where a listing of objects goes on, as text: `bucket/`, or `bucket/version/key`.
-fn object_position((bucket, within): UserObjectsAfter) -> String {
+pub(super) fn object_position((bucket, within): UserObjectsAfter) -> String {
     match within {
         Some((key, version)) => format!("{bucket}/{version}/{key}"),
         None => format!("{bucket}/"),
@@ -178,14 +182,18 @@ fn object_position((bucket, within): UserObjectsAfter) -> String {
 
 /// Where a listing of objects is to go on.
 fn after_object(call: &Call) -> Result<Option<UserObjectsAfter>> {
-    let after = call.parameter("after").map(|text| {
-        parse_position(text).ok_or_else(|| AdminError::invalid("after is not a position of this listing"))
-    });
+    let after = call
+        .parameter("after")
+        .map(|text| parse_position(text).ok_or_else(invalid_position));
     after.transpose()
 }
 
+pub(super) fn invalid_position() -> AdminError {
+    AdminError::invalid("after is not a position of this listing")
+}
+
 /// The inverse of [`object_position`].
-fn parse_position(text: &str) -> Option<UserObjectsAfter> {
+pub(super) fn parse_position(text: &str) -> Option<UserObjectsAfter> {
     let (bucket, within) = text.split_once('/')?;
     let within = match within {
         "" => None,
@@ -208,7 +216,6 @@ fn after_copy(call: &Call) -> Result<Option<CopyId>> {
         return Ok(None);
     };
     let mut bytes = [0; CopyId::BYTES];
-    hex::decode_to_slice(text, &mut bytes)
-        .map_err(|_| AdminError::invalid("after is not a position of this listing"))?;
+    hex::decode_to_slice(text, &mut bytes).map_err(|_| invalid_position())?;
     Ok(Some(CopyId::from_bytes(&bytes)))
 }

@@ -202,7 +202,8 @@ impl Renaming<'_> {
             bucket: bucket_ref(&self.bucket),
             objects: judged.buffered(DELETES_IN_FLIGHT).try_collect().await?,
             emptied: request.is_prefix.then(|| request.from.clone()),
-            request: digest,
+            // Without a client token, zeros still mark the object as renamed, which `/v1/fat/user` relies on.
+            request: Some(digest.unwrap_or_default()),
             random: call.shared.random.number(),
             now: call.store.wall(),
         };
