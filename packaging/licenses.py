@@ -20,6 +20,7 @@ CONTAINED = {
     "tikv-jemalloc-sys": "jemalloc",
     "lz4-sys": "liblz4",
     "aws-lc-sys": "aws-lc",
+    "zstd-sys": "zstd",
 }
 RULE = "=" * 100
 MIT = """Copyright (c) the authors of {name}, {home}

@@ -4,6 +4,7 @@ use crate::api::iam::Issuers;
 use crate::api::reports::Reports;
 use crate::api::s3::io::answer_body::AnswerBody;
 use crate::api::s3::{Endpoint, SigningKeys};
+use crate::api::select_slots::SelectSlots;
 use crate::data::store::Store;
 use crate::environment::{Clock, Randomness};
 use crate::memory::Budget;
@@ -163,10 +164,7 @@ pub(crate) struct ApiContext {
     pub(crate) answer_patience: Duration,
     /// Memory for listings.
     pub(crate) listings: Budget,
-    /// Memory for the statements and records of selects, and thereby how many run.
-    pub(crate) selects: Budget,
-    /// Memory for the Parquet pages of selects.
-    pub(crate) select_pages: Arc<Budget>,
+    pub(crate) selects: SelectSlots,
     pub(crate) store: StoreSlot,
     pub(crate) ready: Readiness,
     pub(crate) clock: Arc<dyn Clock>,

@@ -11,4 +11,5 @@ pub mod outbox;
 pub mod reports;
 mod reservations;
 pub mod s3;
+pub(crate) mod select_slots;
 mod signing;

@@ -10,12 +10,13 @@ pub(crate) mod listener;
 use crate::api::admin::{AdminApi, Console};
 use crate::api::context::{ApiContext, Readiness, RootKeys, S3Place, StoreSlot};
 use crate::api::iam::Issuers;
-use crate::api::limits::{LISTING_MEMORY, SELECT_MEMORY, SELECT_PAGE_MEMORY};
+use crate::api::limits::LISTING_MEMORY;
 use crate::api::metrics::ServerMetrics;
 use crate::api::outbox;
 use crate::api::reports::{self, Reports};
 use crate::api::s3::pipeline::S3Api;
 use crate::api::s3::{Endpoint, SigningKeys};
+use crate::api::select_slots::SelectSlots;
 use crate::cluster::local_fats::LocalFats;
 use crate::environment::{Clock, Randomness};
 use crate::http::listener::Manner;
@@ -124,8 +125,7 @@ pub fn run(
             issuers: Issuers::new(&settings.oidc_issuers, settings.oidc_files),
             answer_patience: settings.answer_patience,
             listings: Budget::new(LISTING_MEMORY, "memory for listings is used up"),
-            selects: Budget::new(SELECT_MEMORY, "too many selects are running"),
-            select_pages: Arc::new(Budget::new(SELECT_PAGE_MEMORY, "memory for Parquet is used up")),
+            selects: SelectSlots::default(),
             store: parts.store,
             ready: parts.ready,
             clock: parts.clock,

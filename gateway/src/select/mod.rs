@@ -7,6 +7,7 @@ mod error;
 mod evaluate;
 mod input;
 pub mod limits;
+mod names;
 pub mod options;
 mod output;
 mod sql;

@@ -4,6 +4,7 @@ mod engine;
 mod parquet;
 mod sql;
 mod text;
+mod wide;
 
 use super::Gateway;
 use super::access::{root, send_as, user};
@@ -13,7 +14,7 @@ use crc_fast::CrcAlgorithm;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use ullage_gateway::api::limits::{SELECT_BYTES, SELECT_MEMORY};
+use ullage_gateway::api::limits::SELECT_SLOTS;
 
 const TARGET: &str = "/data/table?select&select-type=2";
 const ALL: &str = "SELECT * FROM S3Object";
@@ -223,11 +224,52 @@ async fn selects_give_signs_of_life_and_free_their_place_when_the_client_leaves(
     let endless = engine::bzip2(&vec![b'\n'; 10_000_000]).repeat(10_000);
     let gateway = gateway_with(&endless, Duration::from_millis(20)).await;
     let one_more_than_places = async {
-        for _ in 0..=SELECT_MEMORY / SELECT_BYTES {
+        for _ in 0..=SELECT_SLOTS {
             while begin(&gateway).await.is_none() {}
         }
     };
     tokio::time::timeout(Duration::from_secs(120), one_more_than_places)
         .await
         .expect("places become free");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_account_that_holds_every_slot_does_not_keep_another_out() {
+    // The clients read nothing, so these selects block on their output and use no CPU.
+    let lines = engine::gzip(format!("{}\n", "x".repeat(9999)).repeat(100).as_bytes());
+    let gateway = gateway_with(&lines.repeat(1000), PATIENT).await;
+    gateway.metad.finalize_upgrade();
+    let account = json!({"name": "shop", "access_key": "shop", "secret_key": "long enough"}).to_string();
+    gateway
+        .admin_client()
+        .send("POST", "/v1/accounts", &[], account.as_bytes())
+        .await
+        .expect(200);
+    for (target, body) in [("/shop", ""), ("/shop/table", "1,2\n")] {
+        send_as(&gateway, "shop", "PUT", target, &[], body)
+            .await
+            .expect(200);
+    }
+    let endless = document(ALL, "<CSV/><CompressionType>GZIP</CompressionType>", "");
+    let mut connections = Vec::new();
+    for _ in 0..SELECT_SLOTS {
+        let mut connection = gateway.client().connect_narrow().await;
+        connection
+            .send((gateway.client().head("POST", TARGET, &[], endless.len()) + &endless).as_bytes())
+            .await;
+        assert!(connection.some_bytes().await.starts_with(b"HTTP/1.1 200"));
+        connections.push(connection);
+    }
+    let small = document(ALL, "<CSV/>", "");
+    let other = send_as(
+        &gateway,
+        "shop",
+        "POST",
+        "/shop/table?select&select-type=2",
+        &[],
+        &small,
+    )
+    .await;
+    assert_eq!(messages(other)[0].1, "1,2\n");
+    select(&gateway, &small).await.expect_error(503, "SlowDown");
 }

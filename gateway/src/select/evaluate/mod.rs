@@ -9,17 +9,19 @@ pub(super) use total::Total;
 
 use super::input::Record;
 use super::limits::{RECORD_STEPS_MAX, STEPS_PER_NEW_BYTE};
+use super::names::FieldFinder;
 use super::sql::tree::{Comparison, Expression, Name, Operation, Path, Step};
 use super::value::number::Number;
 use super::value::{Field, Value};
 use super::{Code, Error, Result};
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 
 pub(super) struct Evaluator {
     now_ms: u64,
     /// Whether the object has no types, so that text which is compared with a number is meant as one.
     is_untyped: bool,
     steps_left: Cell<usize>,
+    finder: RefCell<FieldFinder>,
     /// What the aggregates came to, once all records are read.
     totals: Vec<Value>,
 }
@@ -30,12 +32,14 @@ impl Evaluator {
             now_ms,
             is_untyped,
             steps_left: Cell::new(0),
+            finder: RefCell::default(),
             totals: Vec::new(),
         }
     }
 
     pub(super) fn begin_record(&self) {
         self.steps_left.set(RECORD_STEPS_MAX);
+        self.finder.borrow_mut().clear();
     }
 
     pub(super) fn begin_totals(&mut self, totals: &[Total<'_>]) -> Result<()> {
@@ -202,9 +206,13 @@ impl Evaluator {
         let Value::Object(fields) = value else {
             return Ok(Value::Missing);
         };
+        // A CSV row becomes an object only temporarily.
+        let (found, compared) = match self.is_untyped {
+            true => FieldFinder::scan(fields, name)?,
+            false => self.finder.borrow_mut().find(fields, name)?,
+        };
         // Most names differ in their length or their first bytes.
-        self.spend(fields.len() * (1 + name.text.len() / 8))?;
-        let found = name.find(fields.iter().map(|(name, _)| name))?;
+        self.spend(compared * (1 + name.text.len() / 8))?;
         Ok(found.map_or(Value::Missing, |index| fields[index].1.clone()))
     }
 

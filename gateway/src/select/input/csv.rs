@@ -1,6 +1,7 @@
 //! Records of CSV. Delimiters and quotes may be any characters, also of several bytes.
 
 use super::super::limits::{RECORD_BYTES_MAX, RECORD_VALUES_MAX};
+use super::super::names::NameIndex;
 use super::super::options::{CsvDialect, CsvInput, Header};
 use super::super::sql::tree::Name;
 use super::super::value::{Field, Value, too_large};
@@ -33,9 +34,10 @@ pub(super) fn scan(scan: &Scan<'_>, options: &CsvInput, consumer: &mut Consumer<
     if options.header == Header::Use {
         row.names = row.texts().map(Rc::from).collect();
     }
+    let index = NameIndex::new(row.names.iter().map(|name| &**name));
     for name in &scan.statement.columns {
         scan.host.advance(0)?;
-        row.columns.push(column(name, &row.names)?);
+        row.columns.push(column(name, &row.names, &index)?);
     }
     if scan.range() != (0..scan.host.object_bytes()) {
         let range = scan.range_of_lines(delimiter.as_bytes())?;
@@ -67,8 +69,9 @@ fn line_end<'a>(asked: &'a str, beginning: &[u8]) -> &'a str {
 }
 
 /// Which field a name means, from 0.
-fn column(name: &Name, headers: &[Rc<str>]) -> Result<usize> {
-    if let Some(index) = name.find(headers.iter())? {
+fn column(name: &Name, headers: &[Rc<str>], index: &NameIndex) -> Result<usize> {
+    let candidates = || index.candidates(&name.text).map(|at| (at, &*headers[at]));
+    if let Some(index) = name.find(candidates())? {
         return Ok(index);
     }
     if let Some(position) = name.position() {
@@ -76,7 +79,7 @@ fn column(name: &Name, headers: &[Rc<str>]) -> Result<usize> {
             .checked_sub(1)
             .ok_or_else(|| Code::InvalidColumnIndex.error("The first column is _1."));
     }
-    if let Some(index) = headers.iter().position(|header| name.matches(header.trim())) {
+    if let Some((index, _)) = candidates().find(|(_, header)| name.matches(header.trim())) {
         return Ok(index);
     }
     let shown: Vec<String> = headers

@@ -4,7 +4,6 @@ use super::super::value::number::Arithmetic;
 use super::super::value::timestamp::Part;
 use super::super::value::{Type, Value};
 use super::super::{Code, Error, Result};
-use std::rc::Rc;
 
 #[derive(Debug)]
 pub(crate) struct Statement {
@@ -154,9 +153,9 @@ impl Name {
         own.eq(field.chars().flat_map(char::to_lowercase))
     }
 
-    /// Which of these fields it names. Of several that are spelled alike, quotes name the first.
-    pub(crate) fn find<'a>(&self, fields: impl Iterator<Item = &'a Rc<str>>) -> Result<Option<usize>> {
-        let mut found = fields.enumerate().filter(|(_, field)| self.matches(field));
+    /// Returns the position of the field that it names. Of several that are spelled alike, quotes name the first.
+    pub(crate) fn find<'a>(&self, fields: impl Iterator<Item = (usize, &'a str)>) -> Result<Option<usize>> {
+        let mut found = fields.filter(|(_, field)| self.matches(field));
         let first = found.next().map(|(index, _)| index);
         if !self.is_quoted && found.next().is_some() {
             return Err(self.ambiguous());

@@ -167,3 +167,28 @@ fn long_lists_and_deep_footers_are_refused() {
     assert_eq!(nested(9000), "ParquetParsingError");
     assert_eq!(with_footer(&vec![0x1C; 100_000]), "ParquetParsingError");
 }
+
+/// The file is from polars 2.2.0: `DataFrame({"n": range(40), "city": ["Oslo", "Bergen", None, "Tromsø"] * 10}).write_parquet(…)`.
+#[test]
+fn zstandard_from_polars_is_read_and_damage_is_an_error() {
+    let object = include_bytes!("polars.parquet");
+    let request = request("SELECT * FROM S3Object WHERE n > 37", Format::Parquet);
+    assert_eq!(
+        outcome(&request, object),
+        r#"{"n":38,"city":null}{"n":39,"city":"Tromsø"}"#
+    );
+
+    let frame = object
+        .windows(4)
+        .position(|bytes| bytes == b"\x28\xb5\x2f\xfd")
+        .unwrap();
+    let damaged =
+        |at: usize, byte: u8| outcome(&request, [&object[..at], &[byte], &object[at + 1..]].concat());
+    assert_eq!(damaged(frame, 0), "ParquetParsingError");
+    // Sizes in frames and page headers that are too small or too large must not cause a panic.
+    for (at, byte) in object.iter().enumerate() {
+        for byte in [0, 0xFF, byte ^ 2] {
+            damaged(at, byte);
+        }
+    }
+}

@@ -97,7 +97,11 @@ def parquet_types() -> None:
         assert found == [[text for _, _, text in cases], [None] * len(cases)], found
     put_parquet(table.slice(0, 0))
     assert select("SELECT COUNT(*) FROM S3Object", PARQUET) == [{"_1": 0}]
-    put_parquet(table, compression="zstd")
+    for version in ("1.0", "2.0"):
+        put_parquet(table, compression="zstd", data_page_version=version)
+        found = [list(row.values()) for row in select(f"SELECT {columns} FROM S3Object", PARQUET)]
+        assert found == [[text for _, _, text in cases], [None] * len(cases)], found
+    put_parquet(table, compression="brotli")
     with refused("ParquetUnsupportedCompressionCodec"):
         select(ALL, PARQUET)
 

@@ -9,7 +9,6 @@ use super::operation::Here::Yes;
 use super::operation::{Handler, Operation, Work, answer, document};
 use super::read::{WHOLE, object_name};
 use super::versioning::{found, version_name};
-use crate::api::limits::SELECT_BYTES;
 use crate::api::s3::Reply;
 use crate::api::s3::call::authorize::{Need, Needs, READ};
 use crate::api::s3::call::errors::{s3_error, write_error};
@@ -57,9 +56,14 @@ async fn perform(
     let (request, tells_progress) = request::read(&document)?;
     let mut object = open(call, named).await?;
     encryption::unlock(call, &mut object, key)?;
-    let admitted = call.shared.selects.admit(SELECT_BYTES).await.map_err(s3_error)?;
+    let slot = call
+        .shared
+        .selects
+        .admit(call.caller.account())
+        .await
+        .map_err(s3_error)?;
     drop(document);
-    let running = worker::start(call.shared, request, object, admitted);
+    let running = worker::start(call.shared, request, object, slot);
     let events = events::stream(running, call.shared.answer_patience, tells_progress).await?;
     let reply =
         Reply::empty(StatusCode::OK).with_headers([("content-type", "application/octet-stream".to_owned())]);

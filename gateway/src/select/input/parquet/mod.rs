@@ -11,6 +11,7 @@ mod thrift;
 mod types;
 
 use super::super::limits::{FOOTER_BYTES_MAX, PARQUET_MEMORY_MAX};
+use super::super::names::NameIndex;
 use super::super::value::Value;
 use super::super::{Code, Error, Host, Result};
 use super::{Consumer, Record, Scan};
@@ -41,15 +42,15 @@ pub(super) fn scan(scan: &Scan<'_>, consumer: &mut Consumer<'_>) -> Result<()> {
     let (footer, _held) = footer(&memory)?;
     let file = Struct::read(&mut &footer[..]).ok_or_else(|| damaged("its footer"))?;
     let schema = Schema::read(file.list(FILE_SCHEMA).ok_or_else(|| damaged("its schema"))?)?;
+    let names = &scan.statement.columns;
+    let index = NameIndex::new(names.iter().map(|name| name.text.as_str()));
     let mut wanted = Vec::new();
     for field in &schema.fields {
         scan.host.advance(0)?;
         if scan.statement.reads_all
-            || scan
-                .statement
-                .columns
-                .iter()
-                .any(|name| name.matches(&field.name))
+            || index
+                .candidates(&field.name)
+                .any(|at| names[at].matches(&field.name))
         {
             wanted.push(field);
         }

@@ -34,6 +34,7 @@ const V2_IS_COMPRESSED: usize = 7;
 const UNCOMPRESSED: u8 = 0;
 const SNAPPY: u8 = 1;
 const GZIP: u8 = 2;
+const ZSTD: u8 = 6;
 
 /// Bytes of a page's header, which may hold its least and its greatest value.
 const HEADER_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -171,6 +172,8 @@ impl Header {
         let is_exact = match codec {
             _ if rest.is_empty() => true,
             SNAPPY => snap::raw::Decoder::new().decompress(packed, rest).ok()? == rest.len(),
+            // Decoding in one call uses `rest` as the window, so the window size that the frame claims is never allocated.
+            ZSTD => zstd::bulk::decompress_to_buffer(packed, rest).ok()? == rest.len(),
             _ => {
                 let mut gzip = flate2::bufread::MultiGzDecoder::new(packed);
                 gzip.read_exact(rest).is_ok() && gzip.read(&mut [0]).ok()? == 0
@@ -191,11 +194,15 @@ pub(super) struct Pages<'a> {
 
 impl<'a> Pages<'a> {
     pub(super) fn new(chunk: &Chunk, ahead_bytes: usize, memory: &'a Memory<'a>) -> Result<Self> {
-        if chunk.codec > GZIP {
-            let name = ["LZO", "Brotli", "LZ4", "Zstandard", "LZ4"].get(usize::from(chunk.codec - GZIP - 1));
+        if !matches!(chunk.codec, UNCOMPRESSED | SNAPPY | GZIP | ZSTD) {
+            let name = match chunk.codec {
+                3 => "LZO",
+                4 => "Brotli",
+                5 | 7 => "LZ4",
+                _ => "an unknown codec",
+            };
             return Err(Code::ParquetUnsupportedCompressionCodec.error(format!(
-                "The file is compressed with {}. Write it with Snappy, with GZIP or without compression.",
-                name.unwrap_or(&"an unknown codec")
+                "The file is compressed with {name}. Write it with Snappy, Zstandard or GZIP, or without compression."
             )));
         }
         Ok(Self {

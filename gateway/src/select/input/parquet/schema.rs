@@ -54,7 +54,8 @@ enum Shape {
 
 impl Schema {
     pub(super) fn read(mut elements: Structs<'_>) -> Result<Self> {
-        if elements.clone().count() > SCHEMA_FIELDS_MAX {
+        // The first element is the root, which is not a field.
+        if elements.clone().skip(1).count() > SCHEMA_FIELDS_MAX {
             return Err(Code::ParquetParsingError
                 .error(format!("The schema has more than {SCHEMA_FIELDS_MAX} fields.")));
         }

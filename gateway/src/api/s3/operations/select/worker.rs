@@ -5,9 +5,9 @@ use crate::api::context::ApiContext;
 use crate::api::limits::SELECT_PAGE_MEMORY;
 use crate::api::s3::call::errors::s3_error;
 use crate::api::s3::error::{ErrorCode, Result, S3Error};
+use crate::api::select_slots::Slot;
 use crate::data::get::{Object, ObjectStream};
 use crate::error::Error;
-use crate::memory::{Budget, Reservation};
 use crate::select::limits::PARQUET_MEMORY_MAX;
 use crate::select::options::Request;
 use crate::select::{self, Code, Host};
@@ -59,16 +59,15 @@ impl Running {
     }
 }
 
-/// `admitted` is held until the thread is free again.
-pub(super) fn start(shared: &ApiContext, request: Request, object: Object, admitted: Reservation) -> Running {
+/// `slot` is held until the thread is free again.
+pub(super) fn start(shared: &ApiContext, request: Request, object: Object, slot: Slot) -> Running {
     let (sender, records) = mpsc::channel(1);
     let counters = Arc::<Counters>::default();
     let worker = Worker {
         object,
         records: sender,
         counters: Arc::clone(&counters),
-        pages: Arc::clone(&shared.select_pages),
-        reservations: RefCell::new(vec![admitted]),
+        slot,
         failure: RefCell::new(None),
     };
     let now_ms = shared.clock.wall().0;
@@ -87,8 +86,7 @@ struct Worker {
     object: Object,
     records: mpsc::Sender<Vec<u8>>,
     counters: Arc<Counters>,
-    pages: Arc<Budget>,
-    reservations: RefCell<Vec<Reservation>>,
+    slot: Slot,
     /// What went wrong on this side: the answer, whatever a parser makes of it.
     failure: RefCell<Option<S3Error>>,
 }
@@ -141,16 +139,14 @@ impl Host for Worker {
         }
     }
 
-    /// Never waits: selects that hold pages would wait for each other.
     fn reserve(&self, bytes: usize) -> select::Result<()> {
-        let reserved = self.pages.try_reserve(bytes as u64).ok_or_else(|| {
-            self.fail(S3Error::new(
-                ErrorCode::SlowDown,
-                "Other selects hold the memory for Parquet pages. Try again.",
-            ))
-        })?;
-        self.reservations.borrow_mut().push(reserved);
-        Ok(())
+        if self.slot.reserve_pages(bytes as u64) {
+            return Ok(());
+        }
+        Err(self.fail(S3Error::new(
+            ErrorCode::SlowDown,
+            "Other selects hold the memory for Parquet pages. Try again.",
+        )))
     }
 
     fn send(&self, records: Vec<u8>) -> select::Result<()> {
