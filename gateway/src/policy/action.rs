@@ -1,7 +1,9 @@
 //! Actions of S3 and of other services, what kind of resource each acts on, and patterns of them.
 
-use super::pattern::glob_ignoring_case;
+use super::budget::Budget;
+use super::pattern::{Pattern, Syntax};
 use super::{PolicyError, Result};
+use std::sync::LazyLock;
 
 /// What an action acts on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -178,8 +180,8 @@ actions! {
 pub(super) struct Actions {
     /// Those of S3, found once when the policy is read: a bit for each.
     of_s3: u128,
-    /// The pattern, if actions of other services may fit it.
-    of_others: Option<String>,
+    /// The pattern in lower case, if actions of other services may fit it.
+    of_others: Option<Pattern>,
 }
 
 const _: () = assert!(Action::ALL.len() <= u128::BITS as usize);
@@ -203,18 +205,29 @@ impl Actions {
     /// # Errors
     /// For what names no service.
     pub(super) fn parse_any(text: &str) -> Result<Self> {
-        let bits = |pattern: &str| {
-            let found = Action::ALL
-                .iter()
-                .filter(|action| glob_ignoring_case(pattern, action.as_str()));
-            found.fold(0, |bits, action| bits | action.bit())
+        static LOWERCASE_NAMES: LazyLock<Vec<String>> = LazyLock::new(|| {
+            let names = Action::ALL.iter().map(|action| action.as_str().to_lowercase());
+            names.collect()
+        });
+        let pattern = |text: &str| {
+            let syntax = Syntax {
+                wildcards: true,
+                variables: false,
+            };
+            Pattern::parse(&text.to_lowercase(), syntax)
+        };
+        let bits = |pattern: Pattern| {
+            let budget = Budget::unlimited();
+            let all = Action::ALL.iter().zip(LOWERCASE_NAMES.iter());
+            all.filter(|(_, name)| pattern.matches_without_variables(name, &budget))
+                .fold(0, |bits, (action, _)| bits | action.bit())
         };
         let is_service =
             |name: &str| !name.is_empty() && name.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'-');
         let (of_s3, of_others) = match text.split_once(':') {
-            _ if text == "*" => (bits(text), Some(text.to_owned())),
-            Some((service, name)) if service.eq_ignore_ascii_case("s3") => (bits(name), None),
-            Some((service, name)) if is_service(service) && !name.is_empty() => (0, Some(text.to_owned())),
+            _ if text == "*" => (bits(Pattern::everything()), Some(Pattern::everything())),
+            Some((service, name)) if service.eq_ignore_ascii_case("s3") => (bits(pattern(name)?), None),
+            Some((service, name)) if is_service(service) && !name.is_empty() => (0, Some(pattern(text)?)),
             _ => {
                 return Err(invalid(
                     text,
@@ -229,14 +242,17 @@ impl Actions {
         self.of_s3 & action.bit() != 0
     }
 
-    pub(super) fn cover(&self, asked: Act<'_>) -> bool {
+    pub(super) fn cover(&self, asked: Act<'_>, budget: &Budget) -> bool {
         match asked {
             Act::S3(action) => self.contain(action),
-            Act::Other(name) => self
-                .of_others
-                .as_ref()
-                .is_some_and(|pattern| glob_ignoring_case(pattern, name)),
+            Act::Other(name) => self.of_others.as_ref().is_some_and(|pattern| {
+                budget.spend(2) && pattern.matches_without_variables(&name.to_ascii_lowercase(), budget)
+            }),
         }
+    }
+
+    pub(super) fn include_s3(&self) -> bool {
+        self.of_s3 != 0
     }
 
     /// Whether releases before format level 6 know none of them.

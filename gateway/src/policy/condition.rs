@@ -1,10 +1,14 @@
 //! Conditions of statements: operators, how they are read, and when they hold.
 
+use super::budget::{Budget, Context};
+use super::document::Effect;
 use super::json::Json;
-use super::key::{ConditionKey, Fact, Facts, Kind};
-use super::pattern::{Pattern, Syntax};
+use super::key::{ConditionKey, Fact, Kind};
+use super::pattern::{Pattern, Syntax, lowercase_steps};
 use super::value::{self, Network};
 use super::{NamedFacts, PolicyError, Principal, Result};
+use std::borrow::Cow;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// One key under one operator.
 #[derive(Clone, Debug)]
@@ -15,7 +19,11 @@ pub(super) struct Condition {
     /// Holds if the request says nothing of the key.
     if_exists: bool,
     test: Test,
+    /// Identifies it in a request's cache, if its result is the same for all decisions of a request.
+    cache_id: Option<u64>,
 }
+
+static NEXT_CACHE_ID: AtomicU64 = AtomicU64::new(0);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Quantifier {
@@ -164,12 +172,17 @@ pub(super) fn parse(condition: &Json, variables: bool) -> Result<Vec<Condition>>
                 )));
             }
             let test = test(operator, &key, values, variables)?;
-            conditions.push(Condition {
+            let mut condition = Condition {
                 key,
                 quantifier,
                 if_exists,
                 test,
-            });
+                cache_id: None,
+            };
+            if condition.keys().all(ConditionKey::is_request_wide) {
+                condition.cache_id = Some(NEXT_CACHE_ID.fetch_add(1, Ordering::Relaxed));
+            }
+            conditions.push(condition);
         }
     }
     Ok(conditions)
@@ -303,23 +316,36 @@ impl Condition {
         matches!(self.key, ConditionKey::ExistingObjectTag(_))
     }
 
-    /// Whether it holds of a request; `None` if that is not known yet.
-    pub(super) fn holds(&self, facts: &dyn Facts) -> Option<bool> {
-        let fact = facts.fact(&self.key);
+    /// Whether it holds of a request, in a statement with this effect; `None` if that is not known yet.
+    pub(super) fn holds(&self, effect: Effect, context: Context<'_>) -> Option<bool> {
+        match self.cache_id {
+            Some(id) => context.cached(id, || self.evaluate(effect, context)),
+            None => self.evaluate(effect, context),
+        }
+    }
+
+    fn evaluate(&self, effect: Effect, context: Context<'_>) -> Option<bool> {
+        let fact = context.fact(&self.key);
         let (negated, values) = match &self.test {
             Test::Absent(_) if fact == Fact::Unknown => return None,
-            Test::Absent(wanted) => return Some(wanted.contains(&(fact == Fact::Absent))),
+            Test::Absent(wanted) => {
+                return Some(
+                    context.budget.spend(wanted.len() / 16) && wanted.contains(&(fact == Fact::Absent)),
+                );
+            }
             Test::Compare { negated, values } => (*negated, values),
         };
-        let fits = |text: &str| values.fit(text, facts) != negated;
+        let fits = |text: &Cow<'_, str>| values.fit(text, context) != negated;
         Some(match (fact, self.quantifier) {
             (Fact::Unknown, _) => return None,
             (Fact::Absent, Quantifier::One) => self.if_exists || negated,
             (Fact::Absent, Quantifier::Any) => self.if_exists,
             (Fact::Absent, Quantifier::All) => true,
             (Fact::One(text), _) => fits(&text),
-            (Fact::Many(texts), Quantifier::All) => texts.iter().all(|text| fits(text)),
-            (Fact::Many(texts), _) => texts.iter().any(|text| fits(text)),
+            (Fact::Names(names), _) => names.iter().any(|name| values.fit(name, context)) != negated,
+            (Fact::Ambiguous(texts), _) if effect == Effect::Allow => texts.iter().all(fits),
+            (Fact::Many(texts), Quantifier::All) => texts.iter().all(fits),
+            (Fact::Many(texts) | Fact::Ambiguous(texts), _) => texts.iter().any(fits),
         })
     }
 
@@ -352,7 +378,8 @@ impl Condition {
                 | ConditionKey::AccessPointAccount
         );
         // The account of callers without credentials is the fixed text "anonymous".
-        if !names_callers || self.holds(&NamedFacts::new(Principal::Anonymous)) == Some(true) {
+        let (anonymous, budget) = (NamedFacts::new(Principal::Anonymous), Budget::unlimited());
+        if !names_callers || self.evaluate(Effect::Allow, Context::new(&anonymous, &budget)) == Some(true) {
             return false;
         }
         match values {
@@ -365,12 +392,32 @@ impl Condition {
 }
 
 impl Values {
-    fn fit(&self, text: &str, facts: &dyn Facts) -> bool {
+    /// The cost of comparing a text with them, apart from matching patterns.
+    fn steps(&self, text: &str) -> usize {
+        let count = match self {
+            Self::Texts(_) => return 1,
+            Self::TextsIgnoringCase(_) => return lowercase_steps(text),
+            Self::Numbers(_, numbers) => numbers.len(),
+            Self::Dates(_, dates) => dates.len(),
+            Self::Truths(truths) => truths.len(),
+            Self::Networks(networks) => networks.len(),
+            Self::Arns(arns) => arns.len(),
+        };
+        16 + text.len() / 4 + count / 4
+    }
+
+    fn fit(&self, text: &str, context: Context<'_>) -> bool {
+        if !context.budget.spend(self.steps(text)) {
+            return false;
+        }
         match self {
-            Self::Texts(patterns) => patterns.iter().any(|pattern| pattern.matches(text, facts)),
-            Self::TextsIgnoringCase(patterns) => patterns
-                .iter()
-                .any(|pattern| pattern.matches_ignoring_case(text, facts)),
+            Self::Texts(patterns) => patterns.iter().any(|pattern| pattern.matches(text, context)),
+            Self::TextsIgnoringCase(patterns) => {
+                let text = text.to_lowercase();
+                patterns
+                    .iter()
+                    .any(|pattern| pattern.matches_lowercase(&text, context))
+            }
             Self::Numbers(relation, numbers) => value::number(text)
                 .is_some_and(|request| numbers.iter().any(|policy| relation.holds(request, *policy))),
             Self::Dates(relation, dates) => value::date(text)
@@ -381,7 +428,7 @@ impl Values {
             Self::Arns(arns) => value::arn_parts(text).is_some_and(|parts| {
                 arns.iter().any(|arn| {
                     let mut pairs = arn.iter().zip(parts);
-                    pairs.all(|(pattern, part)| pattern.matches(part, facts))
+                    pairs.all(|(pattern, part)| pattern.matches(part, context))
                 })
             }),
         }

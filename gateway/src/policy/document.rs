@@ -2,10 +2,12 @@
 //! passed over.
 
 use super::action::{Act, Actions, Level};
+use super::budget::Context;
 use super::condition::{self, Condition};
 use super::evaluate::Ask;
 use super::json::Json;
 use super::key::{self, ConditionKey};
+use super::other_keys;
 use super::pattern::{Pattern, Syntax};
 use super::principal::{Member, Named, Principal, Reach};
 use super::value::arn_parts;
@@ -70,7 +72,7 @@ pub(super) enum Whom {
 }
 
 impl Whom {
-    fn named(&self) -> &[Named] {
+    pub(super) fn named(&self) -> &[Named] {
         match self {
             Self::Holder => &[],
             Self::These(named) | Self::AllBut(named) => named,
@@ -226,6 +228,12 @@ impl Policy {
         }
     }
 
+    /// Whether a bucket or user policy names a condition key that releases before format level 7 reject.
+    pub fn is_of_level_7(&self) -> bool {
+        let mut keys = self.statements.iter().flat_map(Statement::keys);
+        keys.any(|key| matches!(key, ConditionKey::Other(_)))
+    }
+
     /// Whether it says something that releases before format level 6 cannot read: their gateways would deny everything.
     pub fn is_of_level_6(&self) -> bool {
         let is_older = |named: &Named| {
@@ -356,7 +364,8 @@ impl Statement {
         if !kind.is_of_s3() {
             return Ok(());
         }
-        if let Some(unknown) = self.keys().find(|key| matches!(key, ConditionKey::Other(_))) {
+        let is_unknown = |key: &&ConditionKey| matches!(key, ConditionKey::Other(name) if !other_keys::is_valid_for_s3(name));
+        if let Some(unknown) = self.keys().find(is_unknown) {
             return Err(key::invalid(unknown.name()));
         }
         let by_tags = self.conditions.iter().any(Condition::asks_for_object_tags);
@@ -370,14 +379,13 @@ impl Statement {
         if kind == PolicyKind::User || self.actions.negated || self.resources.negated {
             return Ok(());
         }
+        let has_other_than = |levels| self.resources.entries.iter().any(|it| it.levels != levels);
+        let (has_buckets, has_objects) = (has_other_than(Levels::Objects), has_other_than(Levels::Buckets));
         for actions in &self.actions.entries {
-            let applies = |level| {
-                let mut levels = self.resources.entries.iter().map(|resource| resource.levels);
-                levels.any(|levels| match level {
-                    Level::Service => false,
-                    Level::Bucket => levels != Levels::Objects,
-                    Level::Object => levels != Levels::Buckets,
-                })
+            let applies = |level| match level {
+                Level::Service => false,
+                Level::Bucket => has_buckets,
+                Level::Object => has_objects,
             };
             if !actions.levels().any(applies) {
                 return Err(PolicyError::new(
@@ -390,7 +398,7 @@ impl Statement {
     }
 
     /// All keys of its conditions and variables.
-    fn keys(&self) -> impl Iterator<Item = &ConditionKey> {
+    pub(super) fn keys(&self) -> impl Iterator<Item = &ConditionKey> {
         let of_resources = self.resources.entries.iter().flat_map(|it| it.pattern.keys());
         self.conditions
             .iter()
@@ -398,13 +406,20 @@ impl Statement {
             .chain(of_resources)
     }
 
+    /// Whether it can apply to an S3 action that exists here.
+    pub(super) fn covers_s3_actions(&self) -> bool {
+        self.actions.negated || self.actions.entries.iter().any(Actions::include_s3)
+    }
+
     /// Whether it is about this action and resource, conditions included; `None` if that is not known yet.
-    pub(super) fn is_about(&self, ask: &Ask<'_>) -> Option<bool> {
-        let is_about = self.actions.contains(|actions| actions.cover(ask.action))
-            && self.resources.contains(|resource| resource.covers(ask));
+    pub(super) fn is_about(&self, ask: &Ask<'_>, context: Context<'_>) -> Option<bool> {
+        let budget = context.budget;
+        let is_about = budget.spend(1 + self.actions.entries.len() / 4)
+            && self.actions.contains(|actions| actions.cover(ask.action, budget))
+            && self.resources.contains(|resource| resource.covers(ask, context));
         let mut known = true;
         for condition in self.conditions.iter().filter(|_| is_about) {
-            match condition.holds(ask.facts) {
+            match condition.holds(self.effect, context) {
                 Some(true) => {}
                 Some(false) => return Some(false),
                 None => known = false,
@@ -439,13 +454,16 @@ impl Resource {
         }
     }
 
-    fn covers(&self, ask: &Ask<'_>) -> bool {
+    fn covers(&self, ask: &Ask<'_>, context: Context<'_>) -> bool {
         match (self.levels, ask.action) {
             (Levels::Everything, _) => true,
-            (Levels::Arns, Act::S3(_)) => self
-                .pattern
-                .matches(&format!("arn:aws:s3:::{}", ask.resource), ask.facts),
-            (Levels::Arns, _) | (_, Act::S3(_)) => self.pattern.matches(ask.resource, ask.facts),
+            (Levels::Arns, Act::S3(_)) => {
+                context.budget.spend(4 + ask.resource.len() / 128)
+                    && self
+                        .pattern
+                        .matches(&["arn:aws:s3:::", ask.resource].concat(), context)
+            }
+            (Levels::Arns, _) | (_, Act::S3(_)) => self.pattern.matches(ask.resource, context),
             (_, Act::Other(_)) => false,
         }
     }

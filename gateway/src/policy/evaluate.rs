@@ -2,11 +2,12 @@
 //! an allow of the caller's or of the resource's is enough; across accounts, and for a role's trust, both sides must allow.
 
 use super::action::Act;
+use super::budget::{Budget, Context};
 use super::document::{Effect, Policy, Statement, Whom};
-use super::key::{ConditionKey, Fact, Facts};
+use super::key::Facts;
 use super::principal::{Named, Principal, Reach};
 use std::cell::Cell;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use ullage_model::namespace::identity::AccountId;
 
 /// One action that somebody asks to do.
@@ -73,47 +74,48 @@ pub enum Decision {
     Open,
 }
 
-/// Judges. The cluster's root may do everything, so that it can repair a policy that shuts everybody out; only a role's trust
-/// binds it.
+/// Evaluates the only decision of a request.
 pub fn evaluate(ask: &Ask<'_>, policies: Policies<'_>) -> Decision {
-    let mut pass = Pass::new(ask, policies);
-    if matches!(ask.principal, Principal::Root { .. }) && !pass.is_trust {
-        return Decision::Allowed;
-    }
-    if pass.denies() {
-        return Decision::Denied;
-    }
-    if pass.met_unknown.get() {
-        return Decision::Open;
-    }
-    if pass.allows() {
-        return Decision::Allowed;
-    }
-    pass.unknown_holds = true;
-    if pass.met_unknown.get() && pass.allows() {
-        Decision::Open
-    } else {
-        Decision::NotAllowed
-    }
+    Evaluator::default().evaluate(ask, policies)
 }
 
-/// Whether it is allowed if each condition that is not known turns out in the caller's favour.
-pub fn may_be_allowed(ask: &Ask<'_>, policies: Policies<'_>) -> bool {
-    let mut pass = Pass::new(ask, policies);
-    let is_denied = pass.denies();
-    pass.unknown_holds = true;
-    !is_denied && pass.allows()
-}
+/// Evaluates all decisions of one request. They share a limit on the work, and the results of request-wide conditions.
+#[derive(Debug, Default)]
+pub struct Evaluator(Mutex<Budget>);
 
-#[derive(Debug)]
-struct WithoutUsername<'a>(&'a dyn Facts);
+impl Evaluator {
+    /// The cluster's root may do everything, so that it can repair a policy that shuts everybody out; only a role's trust
+    /// binds it. A decision that cannot be completed within the limit is [`Decision::Denied`].
+    pub fn evaluate(&self, ask: &Ask<'_>, policies: Policies<'_>) -> Decision {
+        self.run(ask, policies, |pass| pass.decide())
+            .unwrap_or(Decision::Denied)
+    }
 
-impl Facts for WithoutUsername<'_> {
-    fn fact(&self, key: &ConditionKey) -> Fact<'_> {
-        match key {
-            ConditionKey::Username => Fact::Absent,
-            _ => self.0.fact(key),
-        }
+    /// Whether it is allowed if each condition that is not known turns out in the caller's favour.
+    pub fn may_be_allowed(&self, ask: &Ask<'_>, policies: Policies<'_>) -> bool {
+        let allowed = self.run(ask, policies, |mut pass| {
+            let is_denied = pass.denies();
+            pass.unknown_holds = true;
+            !is_denied && pass.allows()
+        });
+        allowed.unwrap_or(false)
+    }
+
+    /// Whether the limit has been reached, so that all further decisions are denied.
+    pub fn is_exhausted(&self) -> bool {
+        self.budget().is_exhausted()
+    }
+
+    fn budget(&self) -> MutexGuard<'_, Budget> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns `None` if the result is unreliable.
+    fn run<T>(&self, ask: &Ask<'_>, policies: Policies<'_>, decide: impl FnOnce(Pass<'_>) -> T) -> Option<T> {
+        let mut budget = self.budget();
+        budget.begin_decision();
+        let result = decide(Pass::new(ask, policies, &budget));
+        budget.is_conclusive().then_some(result)
     }
 }
 
@@ -121,19 +123,42 @@ impl Facts for WithoutUsername<'_> {
 struct Pass<'a> {
     ask: &'a Ask<'a>,
     policies: Policies<'a>,
+    context: Context<'a>,
     is_trust: bool,
     unknown_holds: bool,
     met_unknown: Cell<bool>,
 }
 
 impl<'a> Pass<'a> {
-    fn new(ask: &'a Ask<'a>, policies: Policies<'a>) -> Self {
+    fn new(ask: &'a Ask<'a>, policies: Policies<'a>, budget: &'a Budget) -> Self {
         Self {
             ask,
             policies,
+            context: Context::new(ask.facts, budget),
             is_trust: policies.resource.is_some_and(|policy| policy.is_trust),
             unknown_holds: false,
             met_unknown: Cell::new(false),
+        }
+    }
+
+    fn decide(mut self) -> Decision {
+        if matches!(self.ask.principal, Principal::Root { .. }) && !self.is_trust {
+            return Decision::Allowed;
+        }
+        if self.denies() {
+            return Decision::Denied;
+        }
+        if self.met_unknown.get() {
+            return Decision::Open;
+        }
+        if self.allows() {
+            return Decision::Allowed;
+        }
+        self.unknown_holds = true;
+        if self.met_unknown.get() && self.allows() {
+            Decision::Open
+        } else {
+            Decision::NotAllowed
         }
     }
 
@@ -185,8 +210,12 @@ impl<'a> Pass<'a> {
         if policy.grants_s3_only && effect == Effect::Allow && matches!(self.ask.action, Act::Other(_)) {
             return Reach::None;
         }
-        let mut closest = Reach::None;
+        let (mut closest, budget) = (Reach::None, self.context.budget);
+        budget.spend(policy.statements.len() / 8);
         for statement in policy.statements.iter().filter(|it| it.effect == effect) {
+            if !budget.spend(1 + statement.principals.named().len()) {
+                break;
+            }
             let reach = statement
                 .principals
                 .reach(self.ask.principal, self.policies.account);
@@ -199,7 +228,7 @@ impl<'a> Pass<'a> {
 
     /// Every account chooses its users' names. So in a statement about everybody, the name of another account's user opens nothing.
     fn applies(&self, statement: &Statement) -> bool {
-        let with_name = self.applies_to(self.ask, statement);
+        let with_name = self.applies_to(self.context, statement);
         let is_guest = !self.policies.restricted
             && matches!(self.ask.principal, Principal::User { account, .. } if *account != self.policies.account);
         if !is_guest
@@ -207,18 +236,15 @@ impl<'a> Pass<'a> {
         {
             return with_name;
         }
-        let nameless = Ask {
-            facts: &WithoutUsername(self.ask.facts),
-            ..*self.ask
-        };
+        let nameless = self.context.without_username();
         match statement.effect {
-            Effect::Allow => with_name && self.applies_to(&nameless, statement),
-            Effect::Deny => with_name || self.applies_to(&nameless, statement),
+            Effect::Allow => with_name && self.applies_to(nameless, statement),
+            Effect::Deny => with_name || self.applies_to(nameless, statement),
         }
     }
 
-    fn applies_to(&self, ask: &Ask<'_>, statement: &Statement) -> bool {
-        statement.is_about(ask).unwrap_or_else(|| {
+    fn applies_to(&self, context: Context<'_>, statement: &Statement) -> bool {
+        statement.is_about(self.ask, context).unwrap_or_else(|| {
             self.met_unknown.set(true);
             self.unknown_holds
         })

@@ -15,6 +15,11 @@ pub enum Fact<'a> {
     One(Cow<'a, str>),
     /// A set, which may be empty; only of keys that are sets.
     Many(Vec<Cow<'a, str>>),
+    /// One thing with several equivalent names, the canonical one first. A value of a condition may match any of them.
+    Names(Vec<Cow<'a, str>>),
+    /// The values of several tags or claims whose names differ only in case. A Deny applies if its condition holds for any of
+    /// them, an Allow only if it holds for all.
+    Ambiguous(Vec<Cow<'a, str>>),
 }
 
 impl<'a> Fact<'a> {
@@ -37,12 +42,46 @@ impl<'a> Fact<'a> {
     pub fn of(value: Option<impl Into<Cow<'a, str>>>) -> Self {
         value.map_or(Self::Absent, |value| Self::One(value.into()))
     }
+
+    /// The value of the tag with this key, ignoring the case of the key.
+    pub fn tag(tags: &'a [(String, String)], key: &str) -> Self {
+        let matching = tags.iter().filter(|(other, _)| eq_ignoring_case(other, key));
+        let mut values: Vec<_> = matching.map(|(_, value)| Cow::Borrowed(value.as_str())).collect();
+        values.dedup();
+        match values.len() {
+            0 | 1 => Self::of(values.pop()),
+            _ => Self::Ambiguous(values),
+        }
+    }
+
+    /// All of its values.
+    pub fn values(&self) -> &[Cow<'a, str>] {
+        match self {
+            Self::Absent | Self::Unknown => &[],
+            Self::One(value) => std::slice::from_ref(value),
+            Self::Many(values) | Self::Names(values) | Self::Ambiguous(values) => values,
+        }
+    }
+}
+
+/// Compares the names of condition keys, or the tag keys in them, which may contain letters of any alphabet.
+pub fn eq_ignoring_case(one: &str, other: &str) -> bool {
+    if one.is_ascii() || other.is_ascii() {
+        return one.eq_ignore_ascii_case(other);
+    }
+    let lower = |text| str::chars(text).flat_map(char::to_lowercase);
+    lower(one).eq(lower(other))
 }
 
 /// Who knows a request. Numbers are decimal, times ISO 8601 or seconds, truths `true` or `false`.
 pub trait Facts: fmt::Debug {
     /// What the request says of `key`.
     fn fact(&self, key: &ConditionKey) -> Fact<'_>;
+
+    /// Changes when the caller's settings are reloaded during a request, which invalidates cached results of conditions.
+    fn caller_version(&self) -> u64 {
+        0
+    }
 }
 
 /// What kind of value a key has, which says by which operators it may be compared.
@@ -82,7 +121,7 @@ macro_rules! keys {
             PrincipalTag(String),
             /// The value of a tag for a new bucket, user or role: `aws:RequestTag/` and the tag's key.
             RequestTag(String),
-            /// A key that S3 does not know, by its name: only policies of IAM may have one.
+            /// Any other key, by its name. The module `other_keys` defines where each is valid.
             Other(String),
         }
 
@@ -202,7 +241,7 @@ keys! {
     GrantFullControl "s3:x-amz-grant-full-control" Text;
     /// The object ownership of a new bucket.
     ObjectOwnership "s3:x-amz-object-ownership" Text;
-    /// The KMS key asked for.
+    /// The KMS key that the data is stored with.
     KmsKeyId "s3:x-amz-server-side-encryption-aws-kms-key-id" Arn;
     /// The algorithm for a customer's key.
     CustomerAlgorithm "s3:x-amz-server-side-encryption-customer-algorithm" Text;
@@ -218,7 +257,7 @@ keys! {
     LockLegalHold "s3:object-lock-legal-hold" Text;
     /// If-Match of a write.
     IfMatch "s3:if-match" Text;
-    /// If-None-Match of a write.
+    /// If-None-Match of a write, if it is `*`.
     IfNoneMatch "s3:if-none-match" Text;
     /// Whether the request makes an object, not an upload or a part.
     ObjectCreation "s3:ObjectCreationOperation" Truth;
@@ -246,7 +285,6 @@ impl ConditionKey {
     /// # Errors
     /// For names that begin with no service or provider.
     pub(super) fn parse(name: &str) -> Result<Self> {
-        // A tag's key is case-sensitive, the name in front of it is not.
         if let Some((family, tag)) = name.split_once('/').filter(|(_, tag)| !tag.is_empty()) {
             let families = [
                 Self::RequestObjectTag,
@@ -272,6 +310,59 @@ impl ConditionKey {
     /// True if a policy may write `${key}`: keys with one value, which is known before anything is looked up.
     pub(super) fn is_variable(&self) -> bool {
         self.kind() != Kind::Set && !matches!(self, Self::ExistingObjectTag(_))
+    }
+
+    /// Whether it has the same value in all decisions of one request, whatever their action, bucket and object.
+    pub(super) fn is_request_wide(&self) -> bool {
+        matches!(
+            self,
+            Self::SourceIp
+                | Self::SecureTransport
+                | Self::CurrentTime
+                | Self::EpochTime
+                | Self::Username
+                | Self::Userid
+                | Self::PrincipalArn
+                | Self::Referer
+                | Self::UserAgent
+                | Self::SignatureVersion
+                | Self::AuthType
+                | Self::PrincipalAccount
+                | Self::PrincipalType
+                | Self::PrincipalIsService
+                | Self::PrincipalServiceName
+                | Self::ViaService
+                | Self::TokenIssueTime
+                | Self::SourceArn
+                | Self::SourceAccount
+                | Self::RequestedRegion
+                | Self::TlsVersion
+                | Self::SignatureAge
+                | Self::MultiFactorAuthPresent
+                | Self::MultiFactorAuthAge
+                | Self::PrincipalOrgId
+                | Self::SourceVpc
+                | Self::SourceVpce
+                | Self::VpcSourceIp
+                | Self::AccessPointArn
+                | Self::AccessPointAccount
+                | Self::PrincipalTag(_)
+                | Self::Other(_)
+        )
+    }
+
+    /// The cost of finding its value, in steps of the budget.
+    pub(super) fn lookup_steps(&self) -> usize {
+        match self {
+            // The name is compared with up to 50 others, which is slow outside ASCII.
+            Self::RequestObjectTag(name)
+            | Self::ExistingObjectTag(name)
+            | Self::PrincipalTag(name)
+            | Self::RequestTag(name)
+            | Self::Other(name) => 16 + name.len() * if name.is_ascii() { 1 } else { 32 },
+            _ if self.is_request_wide() => 8,
+            _ => 32,
+        }
     }
 
     /// Whether releases before format level 6 do not know it.

@@ -4,18 +4,20 @@
 //!
 //! - [`Policy::parse`] reads a document, and refuses whatever it does not know: a policy is kept whole or not at all.
 //! - [`evaluate()`] judges one action under the caller's policies, the resource's policy and what an access control list
-//!   grants, in Amazon's order.
+//!   grants, in Amazon's order. An [`Evaluator`] does so for all actions of one request, within a limit on the work.
 //!
 //! The language is that of Amazon's "IAM JSON policy reference" and of "Actions, resources, and condition keys for
 //! Amazon S3".
 
 mod action;
+mod budget;
 mod condition;
 mod document;
 mod evaluate;
 mod json;
 mod key;
 mod named_facts;
+mod other_keys;
 mod pattern;
 mod principal;
 mod public;
@@ -23,9 +25,9 @@ mod value;
 
 pub use action::{Act, Action};
 pub use document::{Policy, PolicyKind};
-pub use evaluate::{Ask, Decision, Identity, Policies, evaluate, may_be_allowed};
+pub use evaluate::{Ask, Decision, Evaluator, Identity, Policies, evaluate};
 pub(crate) use json::quote_inexact_numbers;
-pub use key::{ConditionKey, Fact, Facts};
+pub use key::{ConditionKey, Fact, Facts, eq_ignoring_case};
 pub use named_facts::NamedFacts;
 pub use principal::{Member, Principal, Reach};
 pub(crate) use value::Network;

@@ -1,6 +1,6 @@
 //! Facts that are given by the names of their keys: for IAM, STS and the store's own deliveries.
 
-use super::key::{ConditionKey, Fact, Facts};
+use super::key::{ConditionKey, Fact, Facts, eq_ignoring_case};
 use super::principal::Principal;
 use crate::time::UnixMs;
 use std::net::IpAddr;
@@ -38,15 +38,20 @@ impl<'a> NamedFacts<'a> {
 
     /// With a key of one value.
     #[must_use]
-    pub fn with(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
-        self.named.push((key.into(), Fact::text(value.into())));
-        self
+    pub fn with(self, key: impl Into<String>, value: impl Into<String>) -> Self {
+        self.with_fact(key, Fact::text(value.into()))
     }
 
     /// With a key that is a set; an empty one is absent.
     #[must_use]
-    pub fn with_all(mut self, key: impl Into<String>, values: Vec<String>) -> Self {
-        self.named.push((key.into(), Fact::set(values)));
+    pub fn with_all(self, key: impl Into<String>, values: Vec<String>) -> Self {
+        self.with_fact(key, Fact::set(values))
+    }
+
+    /// With a key of any kind.
+    #[must_use]
+    pub fn with_fact(mut self, key: impl Into<String>, fact: Fact<'static>) -> Self {
+        self.named.push((key.into(), fact));
         self
     }
 }
@@ -57,7 +62,7 @@ impl Facts for NamedFacts<'_> {
         let found = self
             .named
             .iter()
-            .find(|(name, _)| name.eq_ignore_ascii_case(&wanted));
+            .find(|(name, _)| eq_ignoring_case(name, &wanted));
         found.map_or_else(|| self.principal.fact(key), |(_, fact)| fact.clone())
     }
 }

@@ -1,29 +1,36 @@
 //! Text with wildcards (`*`: any text, `?`: any one character) and policy variables (`${aws:username}`).
 //!
-//! Matching never tries a place twice for a later wildcard: each piece between two `*` is put at the first place
-//! where it fits, which is as good as any other. Pieces without `?` are found by the standard library's search,
-//! so the work is linear in pattern and text; a piece with `?` costs at most its length at each place of the text.
+//! Matching never backtracks over a `*`: each run between two `*` is put at the first place where it fits, which is as good as
+//! any other. That is linear in pattern and text, except for a run with `?` between literals, which can cost its length at
+//! each place of the text. All work is paid from the request's [`Budget`].
 
-use super::key::{ConditionKey, Fact, Facts};
+use super::budget::{Budget, Context};
+use super::key::{ConditionKey, Fact};
 use super::{PolicyError, Result};
+use memchr::memmem;
 use std::borrow::Cow;
 
 /// One element of a pattern.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Token {
-    Literal(String),
+enum Piece<'a> {
+    Literal(Cow<'a, str>),
     AnyText,
     AnyCharacter,
-    Variable {
-        key: ConditionKey,
-        default: Option<String>,
-    },
+    /// Replaced by a literal before matching.
+    Variable(Box<Variable>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Variable {
+    key: ConditionKey,
+    default: Option<String>,
 }
 
 /// A pattern, read once.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Pattern {
-    tokens: Vec<Token>,
+    pieces: Vec<Piece<'static>>,
+    has_variables: bool,
 }
 
 /// Which special text a pattern may have.
@@ -39,14 +46,15 @@ impl Pattern {
     /// What fits every text.
     pub(super) fn everything() -> Self {
         Self {
-            tokens: vec![Token::AnyText],
+            pieces: vec![Piece::AnyText],
+            has_variables: false,
         }
     }
 
     /// # Errors
     /// For variables that are not known.
     pub(super) fn parse(text: &str, syntax: Syntax) -> Result<Self> {
-        let mut pattern = Self { tokens: Vec::new() };
+        let mut pattern = Self::default();
         let mut rest = text;
         while let Some(character) = rest.chars().next() {
             if syntax.variables
@@ -63,11 +71,11 @@ impl Pattern {
             }
             match character {
                 '*' if syntax.wildcards => {
-                    if pattern.tokens.last() != Some(&Token::AnyText) {
-                        pattern.tokens.push(Token::AnyText);
+                    if pattern.pieces.last() != Some(&Piece::AnyText) {
+                        pattern.pieces.push(Piece::AnyText);
                     }
                 }
-                '?' if syntax.wildcards => pattern.tokens.push(Token::AnyCharacter),
+                '?' if syntax.wildcards => pattern.pieces.push(Piece::AnyCharacter),
                 other => pattern.push_literal(other.encode_utf8(&mut [0; 4])),
             }
             rest = &rest[character.len_utf8()..];
@@ -76,10 +84,10 @@ impl Pattern {
     }
 
     fn push_literal(&mut self, text: &str) {
-        if let Some(Token::Literal(literal)) = self.tokens.last_mut() {
-            literal.push_str(text);
+        if let Some(Piece::Literal(literal)) = self.pieces.last_mut() {
+            literal.to_mut().push_str(text);
         } else {
-            self.tokens.push(Token::Literal(text.to_owned()));
+            self.pieces.push(Piece::Literal(text.to_owned().into()));
         }
     }
 
@@ -104,149 +112,173 @@ impl Pattern {
         if !key.is_variable() {
             return Err(unknown());
         }
-        self.tokens.push(Token::Variable { key, default });
+        self.pieces
+            .push(Piece::Variable(Box::new(Variable { key, default })));
+        self.has_variables = true;
         Ok(())
     }
 
     /// The keys of its variables.
     pub(super) fn keys(&self) -> impl Iterator<Item = &ConditionKey> {
-        self.tokens.iter().filter_map(|token| match token {
-            Token::Variable { key, .. } => Some(key),
+        self.pieces.iter().filter_map(|piece| match piece {
+            Piece::Variable(variable) => Some(&variable.key),
             _ => None,
         })
     }
 
     /// True if one text alone fits, whoever asks: without wildcards and variables.
     pub(super) fn is_fixed(&self) -> bool {
-        let fixed = |token: &Token| matches!(token, Token::Literal(_));
-        self.tokens.iter().all(fixed)
+        self.pieces.iter().all(|piece| matches!(piece, Piece::Literal(_)))
     }
 
     /// Whether `text` fits. A variable without a value and without a default fits nothing.
-    pub(super) fn matches(&self, text: &str, facts: &dyn Facts) -> bool {
-        self.with_pieces(facts, |pieces| fits(pieces, text))
-            .unwrap_or(false)
+    pub(super) fn matches(&self, text: &str, context: Context<'_>) -> bool {
+        if !self.has_variables {
+            return self.matches_without_variables(text, context.budget);
+        }
+        self.resolve(context)
+            .is_some_and(|pieces| fits(&pieces, text, context.budget))
     }
 
-    /// As [`Pattern::matches`], whatever the case of ASCII letters.
-    pub(super) fn matches_ignoring_case(&self, text: &str, facts: &dyn Facts) -> bool {
-        let text = text.to_lowercase();
-        self.with_pieces(facts, |pieces| {
-            let lower: Vec<Piece<'_>> = pieces.iter().map(Piece::lower).collect();
-            fits(&lower, &text)
-        })
-        .unwrap_or(false)
+    /// As [`Pattern::matches`], for a pattern that was parsed without variables.
+    pub(super) fn matches_without_variables(&self, text: &str, budget: &Budget) -> bool {
+        fits(&self.pieces, text, budget)
+    }
+
+    /// As [`Pattern::matches`], ignoring case. The text must be in lower case already.
+    pub(super) fn matches_lowercase(&self, text: &str, context: Context<'_>) -> bool {
+        let Some(mut pieces) = self.resolve(context) else {
+            return false;
+        };
+        for piece in &mut pieces {
+            if let Piece::Literal(literal) = piece {
+                if !context.budget.spend(lowercase_steps(literal)) {
+                    return false;
+                }
+                *literal = literal.to_lowercase().into();
+            }
+        }
+        fits(&pieces, text, context.budget)
     }
 
     /// The pattern with its variables' values: text of variables is literal, whatever is in it.
-    fn with_pieces<T>(&self, facts: &dyn Facts, then: impl FnOnce(&[Piece<'_>]) -> T) -> Option<T> {
-        let mut pieces = Vec::with_capacity(self.tokens.len());
-        for token in &self.tokens {
-            pieces.push(match token {
-                Token::Literal(text) => Piece::Literal(Cow::Borrowed(text)),
-                Token::AnyText => Piece::AnyText,
-                Token::AnyCharacter => Piece::AnyCharacter,
-                Token::Variable { key, default } => match (facts.fact(key), default) {
-                    (Fact::One(value), _) => Piece::Literal(value),
-                    (_, Some(default)) => Piece::Literal(Cow::Borrowed(default)),
-                    _ => return None,
-                },
-            });
+    fn resolve<'a>(&'a self, context: Context<'a>) -> Option<Vec<Piece<'a>>> {
+        if !context.budget.spend(2 + self.pieces.len()) {
+            return None;
         }
-        Some(then(&pieces))
+        let resolved = self.pieces.iter().map(|piece| match piece {
+            Piece::Literal(text) => Some(Piece::Literal(Cow::Borrowed(&**text))),
+            Piece::AnyText => Some(Piece::AnyText),
+            Piece::AnyCharacter => Some(Piece::AnyCharacter),
+            Piece::Variable(variable) => variable.value(context).map(Piece::Literal),
+        });
+        resolved.collect()
     }
 }
 
-#[derive(Clone, Debug)]
-enum Piece<'a> {
-    Literal(Cow<'a, str>),
-    AnyText,
-    AnyCharacter,
+impl Variable {
+    fn value<'a>(&'a self, context: Context<'a>) -> Option<Cow<'a, str>> {
+        match context.fact(&self.key) {
+            Fact::One(value) => Some(value),
+            Fact::Names(names) => names.into_iter().next(),
+            Fact::Ambiguous(_) => {
+                context.budget.note_ambiguous_variable();
+                None
+            }
+            Fact::Absent | Fact::Unknown | Fact::Many(_) => self.default.as_deref().map(Cow::Borrowed),
+        }
+    }
+}
+
+/// The cost of converting a text to lower case.
+pub(super) fn lowercase_steps(text: &str) -> usize {
+    4 + text.len() / if text.is_ascii() { 16 } else { 1 }
 }
 
 impl Piece<'_> {
-    fn lower(&self) -> Piece<'static> {
+    /// The cost of comparing it at one place.
+    fn steps(&self) -> usize {
         match self {
-            Self::Literal(text) => Piece::Literal(Cow::Owned(text.to_lowercase())),
-            Self::AnyText => Piece::AnyText,
-            Self::AnyCharacter => Piece::AnyCharacter,
+            Self::Literal(literal) => 1 + literal.len() / 128,
+            _ => 1,
         }
     }
 }
 
-/// Whether the text behind one that fits `run` (pieces without `AnyText`) is there, and what it is.
-fn strip<'t>(run: &[Piece<'_>], text: &'t str) -> Option<&'t str> {
+/// Returns the rest of `text`, if it starts with a match of `run` (pieces without `AnyText`).
+fn strip<'t>(run: &[Piece<'_>], text: &'t str, budget: &Budget) -> Option<&'t str> {
     run.iter().try_fold(text, |rest, piece| match piece {
+        _ if !budget.spend(piece.steps()) => None,
         Piece::Literal(literal) => rest.strip_prefix(&**literal),
-        Piece::AnyCharacter => rest.chars().next().map(|character| &rest[character.len_utf8()..]),
-        Piece::AnyText => None,
+        Piece::AnyCharacter => strip_character(rest),
+        Piece::AnyText | Piece::Variable(_) => None,
     })
 }
 
-/// What stands behind the first place in `text` where `run` fits.
-fn strip_first<'t>(run: &[Piece<'_>], text: &'t str) -> Option<&'t str> {
-    if let [Piece::Literal(literal)] = run {
-        return text.find(&**literal).map(|at| &text[at + literal.len()..]);
+fn strip_character(text: &str) -> Option<&str> {
+    text.strip_prefix(|_: char| true)
+}
+
+/// Returns what follows the first match of `run` in `text`.
+fn strip_first<'t>(run: &[Piece<'_>], text: &'t str, budget: &Budget) -> Option<&'t str> {
+    // `*??b` means the same as `??*b`, so leading `?` are matched only once.
+    let leading = run.iter().take_while(|piece| **piece == Piece::AnyCharacter);
+    let (leading, run) = run.split_at(leading.count());
+    let mut rest = strip(leading, text, budget)?;
+    let Some(Piece::Literal(first)) = run.first() else {
+        return Some(rest);
+    };
+    loop {
+        let found = memmem::find(rest.as_bytes(), first.as_bytes());
+        if !budget.spend(3 + (first.len() + found.unwrap_or(rest.len())) / 8) {
+            return None;
+        }
+        // One valid UTF-8 text can occur in another only at a character boundary.
+        rest = rest.get(found?..)?;
+        if let Some(behind) = strip(run, rest, budget) {
+            return Some(behind);
+        }
+        rest = strip_character(rest)?;
     }
-    let starts = text.char_indices().map(|(at, _)| at).chain([text.len()]);
-    starts.into_iter().find_map(|at| strip(run, &text[at..]))
 }
 
 /// Whether `run` fits the end of `text`.
-fn fits_end(run: &[Piece<'_>], text: &str) -> bool {
+fn fits_end(run: &[Piece<'_>], text: &str, budget: &Budget) -> bool {
     let stripped = run.iter().rev().try_fold(text, |rest, piece| match piece {
+        _ if !budget.spend(piece.steps()) => None,
         Piece::Literal(literal) => rest.strip_suffix(&**literal),
-        Piece::AnyCharacter => {
-            let last = rest.chars().next_back()?;
-            Some(&rest[..rest.len() - last.len_utf8()])
-        }
-        Piece::AnyText => None,
+        Piece::AnyCharacter => rest.strip_suffix(|_: char| true),
+        Piece::AnyText | Piece::Variable(_) => None,
     });
     stripped.is_some()
 }
 
-fn fits(pieces: &[Piece<'_>], text: &str) -> bool {
+fn fits(pieces: &[Piece<'_>], text: &str, budget: &Budget) -> bool {
+    // Pays for splitting the pattern into runs.
+    if !budget.spend(1 + pieces.len() / 8) {
+        return false;
+    }
     let mut runs = pieces.split(|piece| matches!(piece, Piece::AnyText));
-    let first = runs.next().unwrap_or(&[]);
-    let Some(mut rest) = strip(first, text) else {
+    let Some(mut rest) = strip(runs.next().unwrap_or(&[]), text, budget) else {
         return false;
     };
     let Some(mut run) = runs.next() else {
         return rest.is_empty();
     };
     for next in runs {
-        if !run.is_empty() {
-            match strip_first(run, rest) {
-                Some(behind) => rest = behind,
-                None => return false,
-            }
+        match strip_first(run, rest, budget) {
+            Some(behind) => rest = behind,
+            None => return false,
         }
         run = next;
     }
-    fits_end(run, rest)
-}
-
-/// Whether `text` fits `pattern`, whatever the case, without variables.
-pub(super) fn glob_ignoring_case(pattern: &str, text: &str) -> bool {
-    let syntax = Syntax {
-        wildcards: true,
-        variables: false,
-    };
-    Pattern::parse(pattern, syntax).is_ok_and(|pattern| pattern.matches_ignoring_case(text, &NoFacts))
-}
-
-#[derive(Debug)]
-struct NoFacts;
-
-impl Facts for NoFacts {
-    fn fact(&self, _: &ConditionKey) -> Fact<'_> {
-        Fact::Absent
-    }
+    fits_end(run, rest, budget)
 }
 
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
+    use crate::policy::{NamedFacts, Principal};
     use proptest::prelude::*;
 
     const WILD: Syntax = Syntax {
@@ -265,9 +297,17 @@ pub(super) mod tests {
         }
     }
 
+    /// Requires that the budget of a single decision is enough.
+    fn matches(pattern: &Pattern, text: &str) -> bool {
+        let budget = Budget::default();
+        let is_match = pattern.matches_without_variables(text, &budget);
+        assert!(!budget.is_exhausted());
+        is_match
+    }
+
     fn check(pattern: &str, text: &str, expected: bool) {
         let parsed = Pattern::parse(pattern, WILD).unwrap();
-        assert_eq!(parsed.matches(text, &NoFacts), expected, "{pattern:?} {text:?}");
+        assert_eq!(matches(&parsed, text), expected, "{pattern:?} {text:?}");
     }
 
     #[test]
@@ -299,19 +339,17 @@ pub(super) mod tests {
             variables: false,
         };
         let pattern = Pattern::parse("a*${b}?", syntax).unwrap();
-        assert!(pattern.matches("a*${b}?", &NoFacts));
-        assert!(!pattern.matches("ab${b}c", &NoFacts));
+        assert!(matches(&pattern, "a*${b}?"));
+        assert!(!matches(&pattern, "ab${b}c"));
     }
 
     #[test]
-    fn bad_cases_take_no_time() {
-        let pattern = "*a".repeat(5000) + "b";
-        let text = "a".repeat(200_000);
-        let started = std::time::Instant::now();
-        check(&pattern, &text, false);
-        check(&("*".to_owned() + &"?a".repeat(500) + "*b"), &text, false);
-        // A search that tried every split would not end before the sun does.
-        assert!(started.elapsed() < std::time::Duration::from_secs(20));
+    fn many_wildcards_are_matched_in_linear_time() {
+        let text = "a".repeat(30_000);
+        check(&("*a".repeat(5000) + "b"), &text, false);
+        let questions = format!("*{}b*", "?".repeat(5000));
+        check(&questions, &text, false);
+        check(&questions, &format!("{text}b"), true);
     }
 
     proptest! {
@@ -319,15 +357,16 @@ pub(super) mod tests {
         fn matching_agrees_with_the_meaning(pattern in "[ab*?é]{0,8}", text in "[abé]{0,8}") {
             let (p, t): (Vec<char>, Vec<char>) = (pattern.chars().collect(), text.chars().collect());
             let parsed = Pattern::parse(&pattern, WILD).unwrap();
-            prop_assert_eq!(parsed.matches(&text, &NoFacts), reference(&p, &t));
+            prop_assert_eq!(matches(&parsed, &text), reference(&p, &t));
         }
 
         #[test]
         fn patterns_never_panic(pattern in any::<String>(), text in any::<String>()) {
             let syntax = Syntax { wildcards: true, variables: true };
             if let Ok(pattern) = Pattern::parse(&pattern, syntax) {
-                let _ = pattern.matches(&text, &NoFacts);
-                let _ = pattern.matches_ignoring_case(&text, &NoFacts);
+                let (facts, budget) = (NamedFacts::new(Principal::Anonymous), Budget::default());
+                let _ = pattern.matches(&text, Context::new(&facts, &budget));
+                let _ = pattern.matches_lowercase(&text, Context::new(&facts, &budget));
             }
         }
     }

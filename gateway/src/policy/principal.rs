@@ -2,6 +2,7 @@
 
 use super::json::Json;
 use super::key::{ConditionKey, Fact};
+use super::other_keys::{SERVICE_NAMES, VIA_MCP_SERVICE};
 use super::value::arn_parts;
 use super::{PolicyError, Result};
 use ullage_model::namespace::identity::AccountId;
@@ -117,6 +118,10 @@ impl<'a> Principal<'a> {
             (_, Self::Anonymous) => Fact::Absent,
             (Key::PrincipalIsService, Self::Service(_)) => Fact::text("true"),
             (Key::PrincipalIsService | Key::ViaService, _) => Fact::text("false"),
+            (Key::Other(key), Self::Service(name)) if key.eq_ignore_ascii_case(SERVICE_NAMES) => {
+                Fact::set([name])
+            }
+            (Key::Other(key), _) if key.eq_ignore_ascii_case(VIA_MCP_SERVICE) => Fact::text("false"),
             _ => Fact::Absent,
         }
     }

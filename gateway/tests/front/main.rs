@@ -38,6 +38,7 @@ mod object_lock;
 mod object_tags;
 mod objects;
 mod parts;
+mod policies;
 mod policy_text;
 mod proofs;
 mod proxied;

@@ -5,7 +5,7 @@ use crate::api::context::{Api, ApiContext, drop_session_cookie};
 use crate::api::iam;
 use crate::api::metrics::{ServerMetrics, Unfinished};
 use crate::api::reports::access_log::trail::{self, Answered};
-use crate::api::s3::call::authorize::{Caller, RequestFacts};
+use crate::api::s3::call::authorize::{Authorization, Caller, RequestFacts};
 use crate::api::s3::call::level::KnownLevel;
 use crate::api::s3::call::{Answer, Call};
 use crate::api::s3::error::{ErrorCode, Result};
@@ -118,6 +118,7 @@ impl S3Api {
                 peer,
                 request_id,
                 progress,
+                authorization: &Authorization::default(),
             };
             return Box::pin(website_visits::serve(origin, parts)).await;
         }
@@ -189,6 +190,7 @@ impl S3Api {
                 now,
                 scheme: authenticated.scheme(),
                 signature: authenticated.version(),
+                authorization: &Authorization::default(),
             },
             request_id,
             region: &self.shared.region,

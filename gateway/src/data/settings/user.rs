@@ -1,7 +1,7 @@
 //! Whoever signs with an access key, with all policies that apply, read once.
 
 use super::{BuiltinPolicy, Parent, Readable, SessionKind, Terms, Token};
-use crate::policy::{Identity, Policy, PolicyKind, Principal};
+use crate::policy::{Fact, Identity, Policy, PolicyKind, Principal, eq_ignoring_case};
 use crate::time::UnixMs;
 use std::fmt;
 use std::sync::Arc;
@@ -84,12 +84,7 @@ impl User {
             SessionKind::Federated(name) => user.unique_id = format!("{}:{name}", user.account()),
         }
         let tags = &mut user.entity.tags;
-        tags.retain(|(key, _)| {
-            !terms
-                .tags
-                .iter()
-                .any(|(other, _)| other.eq_ignore_ascii_case(key))
-        });
+        tags.retain(|(key, _)| !terms.tags.iter().any(|(other, _)| eq_ignoring_case(other, key)));
         tags.extend_from_slice(&terms.tags);
         user.token = Some(token);
         user
@@ -177,6 +172,20 @@ impl User {
             .iter()
             .find(|(name, _)| name.eq_ignore_ascii_case(key))?;
         Some(value)
+    }
+
+    /// The same for a key that may have several values, as the claim `amr` does.
+    #[must_use]
+    pub fn session_values(&self, key: &str) -> Fact<'_> {
+        let facts = self.terms().into_iter().flat_map(|terms| &terms.facts);
+        let values: Vec<&str> = facts
+            .filter(|(name, _)| name.eq_ignore_ascii_case(key))
+            .map(|(_, value)| value.as_str())
+            .collect();
+        match values[..] {
+            [value] => Fact::text(value),
+            _ => Fact::set(values),
+        }
     }
 
     /// The lasting key that it signs with, or that its session goes back to.

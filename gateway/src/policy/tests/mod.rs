@@ -4,6 +4,7 @@ mod accounts;
 mod conditions;
 mod documents;
 mod examples;
+mod limits;
 mod statements;
 
 use super::*;

@@ -79,7 +79,8 @@ pub(super) async fn append(
                 &bucket,
                 &request.key,
                 &object.version.metadata,
-            )?;
+            )
+            .await?;
             check_request(request, &object.version, added)?;
             encryption::check_not_blocked(&bucket, request.options.encryption.customer_key())?;
             quota::check(call, &bucket, &request.key, Some(size)).await?;
@@ -104,8 +105,14 @@ async fn create(call: &Call<'_>, body: Body<'_>, request: &PutObject) -> Result<
         })
 }
 
-/// The new bytes get the object's owner, tags and grants, so the caller must be allowed to store an object with those.
-fn allow(call: &Call<'_>, caller: &Caller, bucket: &Bucket, key: &str, object: &Metadata) -> Result<()> {
+/// The new bytes get the object's owner, tags, grants and KMS key, so the caller must be allowed to store an object with those.
+async fn allow(
+    call: &Call<'_>,
+    caller: &Caller,
+    bucket: &Bucket,
+    key: &str,
+    object: &Metadata,
+) -> Result<()> {
     if !caller.is_root()
         && bucket
             .other_owner(object)
@@ -119,7 +126,9 @@ fn allow(call: &Call<'_>, caller: &Caller, bucket: &Bucket, key: &str, object: &
     let needs = needs_to_store(&bucket.name, key, object, None);
     needs
         .iter()
-        .try_for_each(|need| call.require(caller, bucket, need))
+        .try_for_each(|need| call.require(caller, bucket, need))?;
+    call.check_kms_key(bucket, None, object.extras().encryption.as_ref())
+        .await
 }
 
 /// Refuses what the object would not get. Content-Type and its like are ignored: clients send them unasked.
@@ -257,7 +266,7 @@ impl Upload for Appending<'_> {
         let digests = self.body.digests()?;
         if stale {
             let (caller, bucket) = self.call.decide_anew(&self.request.bucket).await?;
-            allow(self.call, &caller, &bucket, &self.request.key, &self.old.metadata)?;
+            allow(self.call, &caller, &bucket, &self.request.key, &self.old.metadata).await?;
             self.settings = (caller.actor, bucket_ref(&bucket));
         }
         let checksum = digests.checksum.as_ref();

@@ -24,6 +24,7 @@ use futures::{FutureExt as _, TryFutureExt as _};
 use http::StatusCode;
 use std::collections::BTreeSet;
 use ullage_model::command::Actor;
+use ullage_model::namespace::FEATURES_LEVEL;
 use ullage_model::namespace::identity::{AccountId, AccountName, Kind};
 use ullage_model::namespace::rows::BucketDocumentKind;
 
@@ -66,6 +67,9 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ..Operation::new("GetBucketPolicyStatus", Get.bucket(&["policyStatus"]))
     },
 ];
+
+/// The format level from which all gateways accept all of Amazon's global condition keys.
+const GLOBAL_KEYS_LEVEL: u32 = 7;
 
 const ABSENT: (BucketDocumentKind, ErrorCode) = (BucketDocumentKind::Policy, ErrorCode::NoSuchBucketPolicy);
 
@@ -162,7 +166,17 @@ impl BucketPolicy {
 /// # Errors
 /// NotImplemented; that the metadata service does not answer.
 pub(crate) async fn check_level(store: &Store, policy: &Policy) -> Result<()> {
-    if !policy.is_of_level_6() || store.has_identities().await.map_err(s3_error)? {
+    let needed = if policy.is_of_level_7() {
+        GLOBAL_KEYS_LEVEL
+    } else if policy.is_of_level_6() {
+        FEATURES_LEVEL
+    } else {
+        return Ok(());
+    };
+    if store.view().format_level < needed {
+        Box::pin(store.refresh()).await.map_err(s3_error)?;
+    }
+    if store.view().format_level >= needed {
         return Ok(());
     }
     Err(S3Error::new(

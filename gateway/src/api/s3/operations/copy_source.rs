@@ -281,6 +281,12 @@ impl<'a> Source<'a> {
         let wanted = version_name(source.version_id.as_deref()).map_err(PutError::Refused)?;
         let name = object_name(call, &bucket, &source.key, wanted);
         let lookup = call.store.head(&bucket, &name).await?;
+        if matches!(lookup, Lookup::DeleteMarker(_)) {
+            // The error for a delete marker would reveal that the key exists.
+            call.require_may_list(&source.need())
+                .await
+                .map_err(PutError::Refused)?;
+        }
         let FoundVersion {
             version, name: shown, ..
         } = Self::found(lookup, source).map_err(PutError::Refused)?;

@@ -11,7 +11,7 @@ use crate::api::s3::call::authorize::{DELETE, Need, Needs};
 use crate::api::s3::call::convert::{delete_conditions, etag, time};
 use crate::api::s3::call::errors::write_error;
 use crate::api::s3::call::{Body, Call};
-use crate::api::s3::conditions::DeleteCondition;
+use crate::api::s3::conditions::{DeleteCondition, WriteCondition};
 use crate::api::s3::error::{Result, S3Error};
 use crate::api::s3::limits::DELETE_OBJECTS_BODY_MAX;
 use crate::api::s3::operations::listing::held;
@@ -176,7 +176,11 @@ async fn conditions_on_version(
 async fn delete(call: &Call<'_>, bucket: &str, object: &ObjectToDelete) -> Result<DeletedVersion> {
     let version_id = object.version_id.as_deref();
     let version = version_name(version_id)?;
-    let needs = [Need::version(DELETE, bucket, &object.key, version_id)];
+    let if_match = match &object.condition.tags {
+        WriteCondition::If { matches, .. } => matches.as_ref(),
+        WriteCondition::Always => None,
+    };
+    let needs = [Need::version(DELETE, bucket, &object.key, version_id).if_match(if_match)];
     let deleted = call.decided_needing(bucket, &needs, |actor, bucket| async move {
         let conditions = match version {
             Some(name) if object.condition != DeleteCondition::default() => {

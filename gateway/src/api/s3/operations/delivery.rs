@@ -5,7 +5,7 @@ use super::own_request::{self, Origin};
 use super::write::{PUT_OBJECT, PutObject, store_object};
 use crate::api::context::ApiContext;
 use crate::api::s3::call::Call;
-use crate::api::s3::call::authorize::{Caller, Need, Needs, RequestFacts};
+use crate::api::s3::call::authorize::{Authorization, Caller, Need, Needs, RequestFacts};
 use crate::api::s3::error::{ErrorCode, Result, S3Error};
 use crate::api::s3::io::late::Progress;
 use crate::api::s3::io::request_body::ByteSource;
@@ -117,6 +117,10 @@ pub(super) async fn check(call: &Call<'_>, destination: &Destination, key: &str)
         .bucket(&request.bucket)
         .await
         .map_err(|error| destination.explain("you", error))?;
+    if put.awaits_kms_key() {
+        let sealing = Box::pin(request.options.encryption.sealing(&put, &bucket)).await;
+        sealing.map_err(|error| destination.explain("you", error))?;
+    }
     request
         .options
         .apply(&put, &put.caller, &bucket, &mut Metadata::default())
@@ -169,6 +173,7 @@ async fn put(shared: &ApiContext, source: &Bucket, destination: &Destination, fi
         },
         request_id: shared.random.number(),
         progress: &Progress::default(),
+        authorization: &Authorization::default(),
     };
     let needs = Needs::of_object(Action::PutObject, &request.bucket, &request.key);
     let call = Call {

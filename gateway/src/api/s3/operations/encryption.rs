@@ -72,6 +72,12 @@ impl AskedEncryption {
         bucket: &Bucket,
         key: Option<ObjectKey>,
     ) -> Result<Sealing> {
+        let sealing = self.choose(call, bucket, key).await?;
+        call.check_kms_key(bucket, None, sealing.encryption()).await?;
+        Ok(sealing)
+    }
+
+    async fn choose(&self, call: &Call<'_>, bucket: &Bucket, key: Option<ObjectKey>) -> Result<Sealing> {
         let rule = bucket::rule(bucket)?;
         let (name, context, named_by) = match (&self.method, &rule.kms_key) {
             (Method::Store, _) | (Method::Default, None) => return Ok(Sealing::default()),

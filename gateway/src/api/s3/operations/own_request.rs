@@ -4,7 +4,7 @@
 use crate::api::context::ApiContext;
 use crate::api::s3::Head;
 use crate::api::s3::call::Call;
-use crate::api::s3::call::authorize::{Caller, Needs, RequestFacts};
+use crate::api::s3::call::authorize::{Authorization, Caller, Needs, RequestFacts};
 use crate::api::s3::call::level::KnownLevel;
 use crate::api::s3::error::{ErrorCode, Result, S3Error};
 use crate::api::s3::io::late::Progress;
@@ -24,6 +24,7 @@ pub(crate) struct Origin<'a> {
     pub(crate) peer: Peer,
     pub(crate) request_id: u64,
     pub(crate) progress: &'a Progress,
+    pub(crate) authorization: &'a Authorization,
 }
 
 impl<'a> Origin<'a> {
@@ -51,6 +52,7 @@ impl<'a> Origin<'a> {
                 now: UnixMs(self.shared.clock.wall().0),
                 scheme: None,
                 signature: None,
+                authorization: self.authorization,
             },
             request_id: self.request_id,
             region: &self.shared.region,

@@ -7,7 +7,7 @@ use super::operation::{Operation, Work};
 use crate::api::context::ApiContext;
 use crate::api::reports::access_log::trail;
 use crate::api::s3::answer::{CompleteAnswer, PostAnswer};
-use crate::api::s3::call::authorize::{Caller, RequestFacts};
+use crate::api::s3::call::authorize::{Authorization, Caller, RequestFacts};
 use crate::api::s3::call::level::KnownLevel;
 use crate::api::s3::call::{Call, identify_signer};
 use crate::api::s3::error::{ErrorCode, Result, S3Error};
@@ -103,6 +103,7 @@ pub(crate) async fn post_object(posted: &Posted<'_>, body: &mut RequestBody) -> 
             now: posted.now,
             scheme: authenticated.and_then(Authenticated::scheme),
             signature: authenticated.and_then(Authenticated::version),
+            authorization: &Authorization::default(),
         },
         request_id: posted.request_id,
         region: posted.realm.region,

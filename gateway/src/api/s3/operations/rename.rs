@@ -38,8 +38,7 @@ pub(super) const OPERATIONS: &[Operation] = &[Operation {
     conditional: true,
     work: Work::Handler(&Handler {
         read: RenameObject::read,
-        // The rest depends on the objects.
-        needs: |it| Needs::of_object(Action::PutObject, &it.bucket, &it.to),
+        needs: RenameObject::needs,
         perform: |call, body, it| answer_bodiless(body, rename(call, it)),
     }),
     ..Operation::new("RenameObject", Put.object(&["renameObject"]))
@@ -107,6 +106,25 @@ impl RenameObject {
                 .filter(|it| !it.is_empty())
                 .map(str::to_owned),
         })
+    }
+
+    /// What can be checked before the source is looked up, so that a denial does not reveal whether it exists. The rest depends
+    /// on the objects.
+    fn needs(&self) -> Needs {
+        let mut needs = vec![Need::object(Action::PutObject, &self.bucket, &self.to)];
+        if self.is_prefix {
+            let mut listing = Need::bucket(Action::ListBucket, &self.bucket);
+            listing.details.prefix = Some(self.from.clone());
+            listing.of_existing = true;
+            needs.push(listing);
+        } else {
+            needs.extend([READ, DELETE].map(|actions| self.source_need(actions, &self.from)));
+        }
+        Needs::Of(needs)
+    }
+
+    fn source_need(&self, actions: (Action, Action), key: &str) -> Need {
+        Need::version(actions, &self.bucket, key, None).if_match(self.of_source.if_match.as_ref())
     }
 
     /// What a repetition of it by the same caller is known by.
@@ -231,11 +249,6 @@ impl Renaming<'_> {
         if !self.request.is_prefix {
             return Ok(vec![from.clone()]);
         }
-        let mut listing = Need::bucket(Action::ListBucket, &self.bucket.name);
-        listing.details.prefix = Some(from.clone());
-        self.call
-            .require(&self.caller, &self.bucket, &listing)
-            .map_err(PutError::Refused)?;
         let asked = ListRequest {
             bucket: self.bucket.bucket,
             prefix: from.clone(),
@@ -257,12 +270,25 @@ impl Renaming<'_> {
         if to.len() > KEY_BYTES_MAX {
             return Err(PutError::Refused(ErrorCode::KeyTooLongError.into()));
         }
+        for need in [
+            request.source_need((Action::RenameObject, Action::RenameObject), &from),
+            Need::object(Action::RenameObject, &request.bucket, &to),
+        ] {
+            self.call
+                .require_not_denied(&self.caller, &self.bucket, &need)
+                .map_err(PutError::Refused)?;
+        }
         let (source, replaced) = match futures::future::try_join(self.head(&from), self.head(&to)).await? {
             (Some(source), replaced) => (source, replaced),
             (None, _) if request.is_prefix => return Err(Error::Rejected(Rejection::SourceChanged).into()),
             (None, _) => return Err(self.no_source()),
         };
         self.allow(&from, &to, &source).map_err(PutError::Refused)?;
+        let encryption = source.metadata.extras().encryption.as_ref();
+        self.call
+            .check_kms_key(&self.bucket, Some(&to), encryption)
+            .await
+            .map_err(PutError::Refused)?;
         check(&request.of_source, Some(&source), "x-amz-rename-source-")?;
         check(&request.of_destination, replaced.as_ref(), "")?;
         Ok(Renamed {
@@ -273,14 +299,13 @@ impl Renaming<'_> {
         })
     }
 
-    /// The caller must be allowed all that a copy with the same tags and grants, and a delete, would need, and not be denied
-    /// `s3:RenameObject`.
+    /// The caller must be allowed all that a copy with the same tags and grants, and a delete, would need.
     fn allow(&self, from: &str, to: &str, source: &VersionRow) -> Result<()> {
         let (call, bucket, metadata) = (self.call, &self.bucket.name, &source.metadata);
         call.require_of(
             &self.caller,
             &self.bucket,
-            &Need::version(READ, bucket, from, None),
+            &self.request.source_need(READ, from),
             metadata,
         )?;
         if !metadata.tags.is_empty() {
@@ -288,12 +313,8 @@ impl Renaming<'_> {
             let read = Need::version(actions, bucket, from, None);
             call.require_of(&self.caller, &self.bucket, &read, metadata)?;
         }
-        for key in [from, to] {
-            let rename = Need::object(Action::RenameObject, bucket, key);
-            call.require_not_denied(&self.caller, &self.bucket, &rename)?;
-        }
         let mut needs = needs_to_store(bucket, to, metadata, Some(format!("{bucket}/{from}")));
-        needs.push(Need::version(DELETE, bucket, from, None));
+        needs.push(self.request.source_need(DELETE, from));
         needs
             .iter()
             .try_for_each(|need| call.require(&self.caller, &self.bucket, need))

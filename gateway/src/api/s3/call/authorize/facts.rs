@@ -1,12 +1,15 @@
 //! What conditions of policies may ask of a request.
 
+use super::Authorization;
 use super::judge::Case;
 use crate::api::s3::acl::{ACL_HEADER, OWNERSHIP_HEADER};
+use crate::api::s3::error::{ErrorCode, S3Error};
 use crate::api::s3::sigv4::{Scheme, Version};
 use crate::api::s3::{Head, reads_header, reads_parameter, route};
-use crate::policy::{Action, ConditionKey, Fact, Facts};
+use crate::policy::{Action, ConditionKey, Fact, Facts, eq_ignoring_case};
 use crate::proxies::Peer;
 use crate::time::UnixMs;
+use http::Method;
 use ullage_model::namespace::lock::Mode;
 
 const ENCRYPTION: &str = "x-amz-server-side-encryption";
@@ -28,6 +31,22 @@ pub(crate) struct RequestFacts<'a> {
     pub(crate) scheme: Option<Scheme>,
     /// How the signature was made; none of an anonymous caller.
     pub(crate) signature: Option<Version>,
+    /// Shared by all of its access decisions.
+    pub(crate) authorization: &'a Authorization,
+}
+
+impl RequestFacts<'_> {
+    /// AccessDenied, with an explanation if the cause is the limit on policy evaluation.
+    pub(super) fn denied(&self) -> S3Error {
+        if !self.authorization.evaluator.is_exhausted() {
+            return ErrorCode::AccessDenied.into();
+        }
+        S3Error::new(
+            ErrorCode::AccessDenied,
+            "Access Denied: the request exceeded the policy evaluation limit. Send fewer keys or shorter headers, or \
+             simplify the wildcard patterns in the policies.",
+        )
+    }
 }
 
 impl Case<'_> {
@@ -55,16 +74,40 @@ impl Case<'_> {
         }
     }
 
-    /// A condition of a write.
+    /// A conditional header of a write.
     fn condition(&self, name: &'static str) -> Fact<'_> {
         let head = self.request.acting;
-        let counts = route(head).is_ok_and(|operation| operation.conditional);
+        let value = head.list_header(name).ok().flatten();
         Fact::of(
-            head.list_header(name)
-                .ok()
-                .flatten()
-                .filter(|value| counts && !value.is_empty()),
+            value.filter(|value| {
+                !value.is_empty() && route(head).is_ok_and(|operation| operation.conditional)
+            }),
         )
+    }
+
+    /// The header protects the object in the request's path, not the source of a copy or a rename.
+    fn if_match(&self) -> Fact<'_> {
+        if self.need.of_existing && *self.request.acting.method() != Method::DELETE {
+            return Fact::of(self.need.details.if_match.as_deref());
+        }
+        self.condition("if-match")
+    }
+
+    /// Only `*` prevents overwriting. With an ETag, the write replaces every object that has a different one.
+    fn if_none_match(&self) -> Fact<'_> {
+        match self.condition("if-none-match") {
+            Fact::One(value) if value == "*" && !self.need.of_existing => Fact::One(value),
+            _ => Fact::Absent,
+        }
+    }
+
+    fn kms_key_names(&self) -> Fact<'_> {
+        match self.kms_key {
+            _ if !self.need.stores_data() => Fact::Absent,
+            None => Fact::Unknown,
+            Some([]) => Fact::Absent,
+            Some(names) => Fact::Names(names.iter().map(|name| name.as_str().into()).collect()),
+        }
     }
 
     /// A tag of the object that the need is about, if it is about one that is there.
@@ -72,7 +115,7 @@ impl Case<'_> {
         match self.object {
             _ if !self.need.of_existing || !self.need.action.knows_object_tags() => Fact::Absent,
             None => Fact::Unknown,
-            Some(object) => tag(&object.tags, name),
+            Some(object) => Fact::tag(&object.tags, name),
         }
     }
 
@@ -104,14 +147,11 @@ impl Case<'_> {
             ConditionKey::GrantFullControl => self.acting_with(ACL_HEADER, "x-amz-grant-full-control"),
             ConditionKey::StorageClass => self.acting("x-amz-storage-class"),
             ConditionKey::ServerSideEncryption => self.acting(ENCRYPTION),
-            ConditionKey::KmsKeyId => {
-                self.acting_with(ENCRYPTION, "x-amz-server-side-encryption-aws-kms-key-id")
-            }
             ConditionKey::CustomerAlgorithm => {
                 self.acting_with(ENCRYPTION, "x-amz-server-side-encryption-customer-algorithm")
             }
             ConditionKey::WebsiteRedirect => self.acting("x-amz-website-redirect-location"),
-            ConditionKey::RequestObjectTag(name) if self.need.key.is_some() => tag(&details.tags, name),
+            ConditionKey::RequestObjectTag(name) if self.need.key.is_some() => Fact::tag(&details.tags, name),
             ConditionKey::RequestObjectTagKeys if self.need.key.is_some() => tag_keys(&details.tags),
             ConditionKey::LockMode => Fact::of(retention.map(|it| match it.mode {
                 Mode::Governance => "GOVERNANCE",
@@ -136,14 +176,17 @@ impl Case<'_> {
             ConditionKey::PrincipalTag(name) => {
                 let mut tags = user.into_iter().flat_map(|user| user.tags());
                 Fact::of(
-                    tags.find(|(key, _)| key.eq_ignore_ascii_case(name))
+                    tags.find(|(key, _)| eq_ignoring_case(key, name))
                         .map(|(_, value)| value.as_str()),
                 )
             }
             ConditionKey::TokenIssueTime => {
                 Fact::of(user.and_then(|user| user.token_issued()).map(UnixMs::iso8601))
             }
-            ConditionKey::Other(name) => Fact::of(user.and_then(|user| user.session_fact(name))),
+            ConditionKey::Other(name) => match user.map(|user| user.session_values(name)) {
+                Some(Fact::Absent) | None => self.caller.principal().fact(key),
+                Some(fact) => fact,
+            },
             ConditionKey::SourceArn => Fact::of(delivery.map(|it| it.source_arn.as_str())),
             ConditionKey::SourceAccount => Fact::of(delivery.map(|it| it.source_account.to_string())),
             ConditionKey::SourceIp if delivery.is_none() => Fact::text(self.request.peer.address.to_string()),
@@ -183,14 +226,6 @@ impl Case<'_> {
                 .saturating_sub(UnixMs::parse_amz_date(date.ok()??)?.0),
         )
     }
-}
-
-fn tag<'a>(tags: &'a [(String, String)], name: &str) -> Fact<'a> {
-    Fact::of(
-        tags.iter()
-            .find(|(key, _)| key == name)
-            .map(|(_, value)| value.as_str()),
-    )
 }
 
 fn tag_keys(tags: &[(String, String)]) -> Fact<'_> {
@@ -234,12 +269,13 @@ impl Facts for Case<'_> {
             ConditionKey::RequestTag(name)
                 if self.need.key.is_none() && self.need.action != Action::UntagResource =>
             {
-                tag(&details.tags, name)
+                Fact::tag(&details.tags, name)
             }
             ConditionKey::TagKeys if self.need.key.is_none() => tag_keys(&details.tags),
             ConditionKey::ExistingObjectTag(name) => self.existing_tag(name),
-            ConditionKey::IfMatch => self.condition("if-match"),
-            ConditionKey::IfNoneMatch => self.condition("if-none-match"),
+            ConditionKey::IfMatch => self.if_match(),
+            ConditionKey::IfNoneMatch => self.if_none_match(),
+            ConditionKey::KmsKeyId => self.kms_key_names(),
             ConditionKey::ObjectCreation if self.need.action == Action::PutObject => {
                 let prepares = ["uploads", "partNumber"]
                     .into_iter()
@@ -248,5 +284,9 @@ impl Facts for Case<'_> {
             }
             _ => self.of_caller(key),
         }
+    }
+
+    fn caller_version(&self) -> u64 {
+        self.caller.actor.settings_version
     }
 }

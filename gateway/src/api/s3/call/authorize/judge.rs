@@ -2,7 +2,7 @@
 
 use super::{Caller, Need, RequestFacts, acl};
 use crate::data::settings::Bucket;
-use crate::policy::{Act, Action, Ask, Decision, Policies, Reach, evaluate, may_be_allowed};
+use crate::policy::{Act, Action, Ask, Decision, Policies, Reach};
 use ullage_model::namespace::rows::{BucketDocumentKind, Metadata};
 
 /// What became of a need, from best to worst.
@@ -28,6 +28,8 @@ pub(super) struct Case<'a> {
     pub(super) object: Option<&'a Metadata>,
     /// Whether the caller goes on with an upload of its own, whose options were judged when it began.
     pub(super) continues_upload: bool,
+    /// The names of the KMS key of the stored data, once that is known. Empty if the data has no KMS key.
+    pub(super) kms_key: Option<&'a [String]>,
 }
 
 impl Case<'_> {
@@ -46,9 +48,18 @@ impl Case<'_> {
         };
         let object_may_grant =
             || self.bucket.is_some_and(|it| it.has_acls()) && acl::of_object(self.need).is_some();
-        match evaluate(&ask, self.policies()) {
+        let authorization = self.request.authorization;
+        let evaluator = &authorization.evaluator;
+        let awaits_kms_key = self.need.stores_data() && self.kms_key.is_none();
+        match evaluator.evaluate(&ask, self.policies()) {
             Decision::Allowed => Verdict::Allowed,
-            Decision::Open if self.continues_upload && may_be_allowed(&ask, self.policies()) => {
+            Decision::Open if self.continues_upload || awaits_kms_key => {
+                if !evaluator.may_be_allowed(&ask, self.policies()) {
+                    return Verdict::Denied;
+                }
+                if awaits_kms_key {
+                    authorization.defer(self.caller, self.need);
+                }
                 Verdict::Allowed
             }
             _ if self.continues_upload || self.object.is_some() => Verdict::Denied,
@@ -66,7 +77,11 @@ impl Case<'_> {
             resource: &self.need.resource(),
             facts: self,
         };
-        evaluate(&ask, self.policies()) == Decision::Denied
+        self.request
+            .authorization
+            .evaluator
+            .evaluate(&ask, self.policies())
+            == Decision::Denied
     }
 
     fn policies(&self) -> Policies<'_> {

@@ -11,11 +11,13 @@ mod acl;
 mod caller;
 mod facts;
 mod judge;
+mod kms_key;
 mod needs;
 mod object_permission;
 
 pub(crate) use caller::Caller;
 pub(crate) use facts::RequestFacts;
+pub(crate) use kms_key::Authorization;
 pub(crate) use needs::Needs;
 pub(crate) use needs::{DELETE, Need, READ, RequestDetails, Stored};
 pub(crate) use object_permission::ObjectPermission;
@@ -36,6 +38,7 @@ use std::future::Future;
 use std::sync::Arc;
 use ullage_model::command::Actor;
 use ullage_model::namespace::identity::AccountId;
+use ullage_model::namespace::rows::UploadRow;
 use ullage_model::rejection::Rejection;
 
 /// What was found out about a call before its body was read.
@@ -45,10 +48,6 @@ pub(crate) struct Admission {
     pub(crate) bucket: Arc<Bucket>,
     /// See [`Case::continues_upload`].
     continues_upload: bool,
-}
-
-fn denied() -> S3Error {
-    ErrorCode::AccessDenied.into()
 }
 
 impl Call<'_> {
@@ -77,6 +76,7 @@ impl Call<'_> {
             bucket,
             object: None,
             continues_upload: continues_upload && need.action == Action::PutObject,
+            kms_key: None,
         }
     }
 
@@ -92,7 +92,7 @@ impl Call<'_> {
     ) -> Result<()> {
         match self.judge_all(caller, bucket, needs) {
             Verdict::Allowed => Ok(()),
-            Verdict::ByObject | Verdict::Denied => Err(denied()),
+            Verdict::ByObject | Verdict::Denied => Err(self.request.denied()),
         }
     }
 
@@ -144,6 +144,7 @@ impl Call<'_> {
     pub(crate) async fn bucket(&self, name: &str) -> Result<Arc<Bucket>> {
         let bucket = self.look_up(name, self.expected_owner.as_deref()).await?;
         self.authorize_all(&self.caller, &bucket)?;
+        self.check_kms_key_of_upload(&bucket).await?;
         Ok(bucket)
     }
 
@@ -174,7 +175,7 @@ impl Call<'_> {
             Verdict::Allowed => false,
             Verdict::ByObject => return Ok(()),
             Verdict::Denied if Box::pin(self.continues_own_upload(&bucket, first)).await? => true,
-            Verdict::Denied => return Err(denied()),
+            Verdict::Denied => return Err(self.request.denied()),
         };
         // A call is admitted once.
         let _ = self.admitted.set(Admission {
@@ -187,24 +188,34 @@ impl Call<'_> {
     /// Whether `need` is to add to an upload that the caller began, or to complete it, and lacks only what a client says once, at
     /// the beginning: an encryption, a list, tags. Else a policy that demands one of them would allow no large object.
     async fn continues_own_upload(&self, bucket: &Bucket, need: &Need) -> Result<bool> {
-        let upload = self.request.head.parameter("uploadId")?.map(parse_upload_id);
-        let (Some(Ok(upload)), Some(key), Action::PutObject) = (upload, &need.key, need.action) else {
-            return Ok(false);
-        };
         let case = Case {
             continues_upload: true,
             ..self.case(&self.caller, Some(bucket), need)
         };
-        if !reads_parameter(self.request.acting, "uploadId") || case.judge() != Verdict::Allowed {
+        if need.action != Action::PutObject
+            || !reads_parameter(self.request.acting, "uploadId")
+            || case.judge() != Verdict::Allowed
+        {
             return Ok(false);
         }
+        let upload = self.named_upload(bucket).await?;
+        Ok(upload.is_some_and(|row| row.creator == self.caller.actor.user))
+    }
+
+    /// The multipart upload that the request is about, if it names one that exists.
+    async fn named_upload(&self, bucket: &Bucket) -> Result<Option<UploadRow>> {
+        let head = self.request.acting;
+        if !reads_parameter(head, "uploadId") {
+            return Ok(None);
+        }
+        let (Some(Ok(upload)), Some(key)) = (head.parameter("uploadId")?.map(parse_upload_id), head.key())
+        else {
+            return Ok(None);
+        };
         let row = self
             .store
-            .upload(bucket.bucket, key.clone(), upload, self.known_level());
-        Ok(row
-            .await
-            .map_err(s3_error)?
-            .is_some_and(|row| row.creator == self.caller.actor.user))
+            .upload(bucket.bucket, key.to_owned(), upload, self.known_level());
+        row.await.map_err(s3_error)
     }
 
     /// Judges what concerns no bucket.
@@ -216,7 +227,7 @@ impl Call<'_> {
         let allowed = |need| self.case(&self.caller, None, need).judge() == Verdict::Allowed;
         match self.needs().iter().all(allowed) {
             true => Ok(()),
-            false => Err(denied()),
+            false => Err(self.request.denied()),
         }
     }
 
@@ -234,7 +245,7 @@ impl Call<'_> {
     /// AccessDenied if a statement denies it.
     pub(crate) fn require_not_denied(&self, caller: &Caller, bucket: &Bucket, need: &Need) -> Result<()> {
         if self.case(caller, Some(bucket), need).is_denied() {
-            return Err(denied());
+            return Err(self.request.denied());
         }
         Ok(())
     }
@@ -242,10 +253,13 @@ impl Call<'_> {
     /// Whether the caller may do this too, in whichever bucket.
     ///
     /// # Errors
-    /// NoSuchBucket.
+    /// NoSuchBucket; AccessDenied if the limit on policy evaluation is reached, so that no listing is silently incomplete.
     pub(crate) async fn may(&self, need: &Need) -> Result<bool> {
         let bucket = self.look_up(&need.bucket, None).await?;
-        Ok(self.authorize(&self.caller, &bucket, [need]).is_ok())
+        match self.authorize(&self.caller, &bucket, [need]) {
+            Err(error) if self.request.authorization.evaluator.is_exhausted() => Err(error),
+            result => Ok(result.is_ok()),
+        }
     }
 
     /// Whether the caller may list a bucket: who may not is not told which buckets and keys there are.
@@ -259,7 +273,7 @@ impl Call<'_> {
     /// AccessDenied.
     pub(crate) fn require_identity(&self) -> Result<()> {
         if self.caller.is_anonymous() {
-            Err(denied())
+            Err(self.request.denied())
         } else {
             Ok(())
         }
@@ -283,7 +297,7 @@ impl Call<'_> {
                     ..
                 },
             ) => Ok(false),
-            _ => Err(denied()),
+            _ => Err(self.request.denied()),
         }
     }
 
@@ -304,23 +318,32 @@ impl Call<'_> {
         if !absent.contains(&error.code()) {
             return error;
         }
+        // A copy or a rename names two objects. Its error is about the source if it names a key or a version, and otherwise
+        // about an If-Match on the destination.
+        let is_of_source = error.code() != ErrorCode::NoSuchKey || error.detail("Key").is_some();
+        let has_both = needs.iter().any(|it| it.of_existing) && needs.iter().any(|it| !it.of_existing);
         for need in needs {
-            let mut list = Need::bucket(Action::ListBucket, &need.bucket);
-            if self
-                .caller
-                .account()
-                .is_some_and(|account| account != AccountId::FIRST)
+            if (!has_both || need.of_existing == is_of_source)
+                && let Err(denied) = self.require_may_list(need).await
             {
-                // Who may list with the key as a prefix learns nothing new. The first account's answers stay as they were.
-                list.details.prefix.clone_from(&need.key);
-            }
-            match self.may(&list).await {
-                Ok(true) => {}
-                Ok(false) => return denied(),
-                Err(other) => return other,
+                return denied;
             }
         }
         error
+    }
+
+    /// Requires that the caller may learn whether the object of `need` exists: it could list the bucket with that key as the
+    /// prefix.
+    ///
+    /// # Errors
+    /// NoSuchBucket; AccessDenied.
+    pub(crate) async fn require_may_list(&self, need: &Need) -> Result<()> {
+        let mut list = Need::bucket(Action::ListBucket, &need.bucket);
+        list.details.prefix = need.key.clone().or_else(|| need.details.prefix.clone());
+        match self.may(&list).await? {
+            true => Ok(()),
+            false => Err(self.request.denied()),
+        }
     }
 
     /// Looks up and authorizes again, after the settings of the caller or of the bucket changed under a
@@ -332,6 +355,7 @@ impl Call<'_> {
         let caller = self.caller_now().await?;
         let bucket = self.look_up(bucket, self.expected_owner.as_deref()).await?;
         self.authorize(&caller, &bucket, self.writes())?;
+        self.check_kms_key_of_upload(&bucket).await?;
         Ok((caller, bucket))
     }
 
@@ -349,7 +373,7 @@ impl Call<'_> {
             let is_allowed = verdicts.fold(!needs.is_empty(), |all, it| all && it == Verdict::Allowed);
             is_allowed
                 .then_some(caller.actor)
-                .ok_or_else(|| PutError::Refused(denied()))
+                .ok_or_else(|| PutError::Refused(self.request.denied()))
         };
         let mut actor = allowed(&self.caller)?;
         for _ in 0..STALE_SETTINGS_RETRIES {
@@ -429,6 +453,9 @@ impl Call<'_> {
                 .await
                 .map_err(PutError::Refused)?;
             let judgement = judged(&caller, &row).map_err(PutError::Refused)?;
+            self.check_kms_key_of_upload(&row)
+                .await
+                .map_err(PutError::Refused)?;
             match act(caller, row, judgement).await {
                 Err(PutError::Failed(Error::StaleSettings)) if tries < STALE_SETTINGS_RETRIES => tries += 1,
                 other => return other,

@@ -1,5 +1,6 @@
 //! Which actions an operation is, and on what: its family says it.
 
+use crate::api::s3::etag::{ETag, ETagCondition};
 use crate::api::s3::requests::ObjectRequest;
 use crate::api::s3::tagging::Tags;
 use crate::policy::Action;
@@ -31,6 +32,8 @@ pub(crate) struct RequestDetails {
     pub(crate) location: Option<String>,
     /// The prefix of a listing that the request does not ask for itself.
     pub(crate) prefix: Option<String>,
+    /// The ETag condition on an existing object, if it does not come from the If-Match header.
+    pub(crate) if_match: Option<String>,
     /// Tags that the request sets.
     pub(crate) tags: Vec<(String, String)>,
     /// The retention that it sets.
@@ -102,6 +105,27 @@ impl Need {
     /// The same, with what is known besides.
     pub(crate) fn with_details(self, details: RequestDetails) -> Self {
         Self { details, ..self }
+    }
+
+    /// The same, with an ETag condition on the object.
+    pub(crate) fn if_match(mut self, condition: Option<&ETagCondition>) -> Self {
+        self.details.if_match = condition.map(|condition| match condition {
+            ETagCondition::Any => "*".to_owned(),
+            ETagCondition::OneOf(tags) => tags.iter().map(ETag::quoted).collect::<Vec<_>>().join(","),
+        });
+        self
+    }
+
+    /// Whether it is part of storing an object's data, so that conditions see the KMS key of that data.
+    pub(super) fn stores_data(&self) -> bool {
+        match self.action {
+            Action::PutObject | Action::ReplicateObject | Action::UpdateObjectEncryption => true,
+            Action::PutObjectAcl
+            | Action::PutObjectTagging
+            | Action::PutObjectRetention
+            | Action::PutObjectLegalHold => !self.of_existing,
+            _ => false,
+        }
     }
 
     /// What policies call the resource.

@@ -1,7 +1,7 @@
 //! Leave to do something with an object that is there, as far as it can be given before the object is known: it may be
 //! another account's, its own access control list may grant it, and policies may ask for its tags.
 
-use super::{Caller, Case, Need, RequestFacts, Verdict, acl, denied};
+use super::{Caller, Case, Need, RequestFacts, Verdict, acl};
 use crate::api::s3::S3Error;
 use crate::api::s3::call::Call;
 use crate::api::s3::error::Result;
@@ -51,10 +51,15 @@ impl ObjectPermission<'_> {
                 bucket: Some(&self.bucket),
                 object: Some(metadata),
                 continues_upload: false,
+                kms_key: None,
             };
             case.judge() == Verdict::Allowed
         };
-        if needs.all(allows) { Ok(()) } else { Err(denied()) }
+        if needs.all(allows) {
+            Ok(())
+        } else {
+            Err(self.request.denied())
+        }
     }
 
     /// `found`, if it may be read or is nothing that could.
@@ -102,12 +107,12 @@ impl<'a> Call<'a> {
             match self.case(caller, Some(bucket), need).judge() {
                 Verdict::Allowed => allowed.push(need.clone()),
                 Verdict::ByObject => open.push(need.clone()),
-                Verdict::Denied => return Err(denied()),
+                Verdict::Denied => return Err(self.request.denied()),
             }
         }
         // If nothing was asked of the bucket, then nobody thought about it.
         if allowed.is_empty() && open.is_empty() {
-            return Err(denied());
+            return Err(self.request.denied());
         }
         Ok(ObjectPermission {
             needs: open,

@@ -31,6 +31,20 @@ pub(crate) fn arn(region: &str, key: &KmsKey) -> String {
     format!("arn:aws:kms:{region}:{}:key/{}", key.account, key.id)
 }
 
+/// The names by which a policy may refer to a key, its ARN first. They come from the stored key and never from the request,
+/// which could put any account or region into an ARN.
+pub(crate) fn names(region: &str, key: &KmsKey) -> Vec<String> {
+    let (account, alias) = (key.account, &key.alias);
+    vec![
+        arn(region, key),
+        key.id.to_string(),
+        format!("arn:aws:kms:{region}:{account}:alias/{alias}"),
+        format!("alias/{alias}"),
+        format!("arn:aws:kms:{alias}"),
+        alias.clone(),
+    ]
+}
+
 /// What a client called a key, within bounds; the default key's alias if it named none.
 pub(super) fn name_or_default(name: Option<&str>) -> Result<String> {
     match name {

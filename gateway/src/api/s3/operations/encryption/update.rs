@@ -77,6 +77,9 @@ async fn update(call: &Call<'_>, body: Body<'_>, request: &ObjectRequest) -> Res
             .wrap(call, &bucket, &object_key)
             .await
             .map_err(PutError::Refused)?;
+        call.check_kms_key(&bucket, None, Some(&ObjectEncryption::Kms(to.clone())))
+            .await
+            .map_err(PutError::Refused)?;
         let update = UpdateEncryption {
             actor,
             bucket: bucket_ref(&bucket),

@@ -1,0 +1,131 @@
+//! Which condition keys a policy may name, and the case of tag keys.
+
+use super::{Vault, statement};
+use crate::Gateway;
+use crate::access::root;
+use serde_json::json;
+use ullage_model::command::{Command, Reply};
+use ullage_model::wire::chunk::PublicKey;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tag_keys_ignore_case_and_conflicting_tags_never_help_the_caller() {
+    let vault = Vault::start().await;
+    let is_prod = |key: &str| json!({"StringEquals": {key: "prod"}});
+    vault
+        .set_policy(statement(
+            "Deny",
+            "s3:PutObject",
+            is_prod("s3:RequestObjectTag/env"),
+        ))
+        .await;
+    for (tags, status) in [("Env=prod", 403), ("env=test&ENV=prod", 403), ("Env=Prod", 200)] {
+        vault
+            .check("ann", "PUT /vault/k", &[("x-amz-tagging", tags)], status)
+            .await;
+    }
+    vault
+        .set_policy(statement(
+            "Allow",
+            "s3:GetObject",
+            is_prod("s3:ExistingObjectTag/\u{e4}"),
+        ))
+        .await;
+    for (tags, status) in [
+        ("%C3%84=prod", 200),
+        ("%C3%84=prod&%C3%A4=test", 403),
+        ("%C3%84=prod&%C3%A4=prod", 200),
+    ] {
+        vault
+            .check("ann", "PUT /vault/k", &[("x-amz-tagging", tags)], 200)
+            .await;
+        vault.check("anonymous", "GET /vault/k", &[], status).await;
+    }
+    let by_variable = json!({"StringEquals": {"aws:username": "${s3:RequestObjectTag/not}"}});
+    vault
+        .set_policy(statement("Deny", "s3:PutObject", by_variable))
+        .await;
+    for (tags, status) in [("Not=bob", 200), ("Not=ann", 403), ("not=bob&Not=ann", 403)] {
+        vault
+            .check("ann", "PUT /vault/k", &[("x-amz-tagging", tags)], status)
+            .await;
+    }
+    vault
+        .set_policy(statement("Deny", "s3:TagResource", is_prod("aws:RequestTag/env")))
+        .await;
+    for (value, status) in [("prod", 403), ("test", 204)] {
+        let body = format!(
+            "<TagResourceRequest><Tags><Tag><Key>Env</Key><Value>{value}</Value></Tag></Tags></TagResourceRequest>"
+        );
+        let request = "POST /v20180820/tags/arn%3Aaws%3As3%3A%3A%3Avault";
+        vault
+            .send("ann", request, &[("x-amz-account-id", "000000000000")], &body)
+            .await
+            .expect(status);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bucket_policies_accept_global_keys_and_the_keys_of_roles() {
+    let vault = Vault::start().await;
+    for key in [
+        "aws:ResourceOrgID",
+        "AWS:principalorgpaths",
+        "aws:CalledVia",
+        "aws:ResourceTag/team",
+        "aws:SourceIdentity",
+        "aws:FederatedProvider",
+        "ec2:SourceInstanceArn",
+        "sts:RoleSessionName",
+        "id.example.com:sub",
+    ] {
+        for (operator, status) in [("StringEquals", 200), ("StringNotEquals", 403)] {
+            vault
+                .set_policy(statement("Deny", "s3:*", json!({operator: {key: "x"}})))
+                .await;
+            vault.check("ann", "GET /vault", &[], status).await;
+        }
+    }
+    vault
+        .set_policy(statement(
+            "Deny",
+            "s3:*",
+            json!({"Bool": {"aws:ViaAWSMCPService": false}}),
+        ))
+        .await;
+    vault.check("ann", "GET /vault", &[], 403).await;
+    for key in [
+        "aws:ResourceOrg",
+        "aws:ResourceTag/",
+        "id.example.com:email",
+        "https://id.example.com:sub",
+        "aws:sub",
+    ] {
+        let refused = vault
+            .try_policy(statement("Deny", "s3:*", json!({"Null": {key: true}})))
+            .await;
+        refused.expect_error(400, "MalformedPolicy");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_that_gateways_of_level_6_reject_need_a_finalized_upgrade() {
+    let vault = Vault(Gateway::start().await);
+    let member = Command::SetMember {
+        node: 1,
+        address: "here:9310".to_owned(),
+        issuer: PublicKey([1; 32]),
+        format_level: 6,
+    };
+    for command in [member, Command::RaiseFormat { to: 6 }] {
+        assert_eq!(vault.0.metad.command(&command), Reply::Done);
+    }
+    root(&vault.0, "PUT", "/vault", &[], "").await.expect(200);
+    let deny = |key: &str| statement("Deny", "s3:*", json!({"StringEquals": {key: "x"}}));
+    vault.set_policy(deny("aws:PrincipalOrgID")).await;
+    vault
+        .try_policy(deny("aws:ResourceOrgID"))
+        .await
+        .expect_error(501, "NotImplemented");
+    vault.0.metad.finalize_upgrade();
+    vault.set_policy(deny("aws:ResourceOrgID")).await;
+}
