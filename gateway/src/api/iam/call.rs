@@ -144,7 +144,7 @@ impl Call<'_> {
             self.user.token_issued().map(UnixMs::iso8601),
         );
         match self.user.terms() {
-            Some(terms) => with_each(facts, "", &terms.facts).with("aws:MultiFactorAuthPresent", "false"),
+            Some(terms) => with_session(facts, &terms.facts).with("aws:MultiFactorAuthPresent", "false"),
             None => facts,
         }
     }
@@ -306,13 +306,19 @@ pub(super) fn with_known<'f>(
         .fold(facts, |facts, value| facts.with(key, value))
 }
 
-pub(super) fn with_each<'f>(
-    facts: NamedFacts<'f>,
-    prefix: &str,
-    pairs: &[(String, String)],
-) -> NamedFacts<'f> {
+fn with_each<'f>(facts: NamedFacts<'f>, prefix: &str, pairs: &[(String, String)]) -> NamedFacts<'f> {
     pairs.iter().fold(facts, |facts, (key, value)| {
         facts.with(format!("{prefix}{key}"), value)
+    })
+}
+
+/// With the condition keys that a session keeps. Consecutive entries of one key are a set.
+pub(super) fn with_session<'f>(facts: NamedFacts<'f>, pairs: &[(String, String)]) -> NamedFacts<'f> {
+    let keys = pairs.chunk_by(|one, other| one.0 == other.0);
+    keys.fold(facts, |facts, entries| match entries {
+        [] => facts,
+        [(key, value)] => facts.with(key, value),
+        [(key, _), ..] => facts.with_all(key, entries.iter().map(|(_, value)| value.clone()).collect()),
     })
 }
 

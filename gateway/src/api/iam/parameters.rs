@@ -3,7 +3,7 @@
 
 use super::error::{IamError, Result};
 use crate::api::s3::{Head, percent};
-use crate::policy::{Policy, PolicyKind};
+use crate::policy::{Policy, PolicyKind, eq_ignoring_case};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use ullage_model::namespace::identity::{Kind, TAGS_PER_ENTITY};
@@ -153,6 +153,7 @@ impl Parameters {
             .ok_or_else(|| must(name, "be given"))?;
         let text = text.trim_start_matches('\u{feff}');
         Policy::parse(text, kind)
+            .and_then(|policy| policy.check_keys(kind))
             .map_err(|error| IamError::bad("MalformedPolicyDocument", error.to_string()))?;
         Ok(text.to_owned())
     }
@@ -208,10 +209,7 @@ pub(super) fn check_tags(tags: &[(String, String)]) -> Result<()> {
                 "The tag key {key} is reserved, as are all that begin with aws:."
             )));
         }
-        if tags[..at]
-            .iter()
-            .any(|(other, _)| other.eq_ignore_ascii_case(key))
-        {
+        if tags[..at].iter().any(|(other, _)| eq_ignoring_case(other, key)) {
             return Err(IamError::invalid(format!(
                 "The tag key {key} is given twice; keys count in any case."
             )));

@@ -7,7 +7,7 @@ use super::parameters::{check_tags, must};
 use super::views;
 use crate::api::s3::xml::XmlWriter;
 use crate::data::settings::{SessionKind, Terms, Token, unique_id};
-use crate::policy::{Identity, NamedFacts, Policies, Policy, PolicyKind, Principal};
+use crate::policy::{Identity, NamedFacts, Policies, Policy, PolicyKind, Principal, eq_ignoring_case};
 use tracing::error;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::namespace::identity::{AccountId, Detail, EntityRow, Kind, POLICIES_PER_ENTITY};
@@ -105,7 +105,7 @@ async fn assume_role(call: &Call<'_>, mut terms: Terms) -> Result<String> {
     terms.tags = given.tags()?;
     terms.transitive = given.list("TransitiveTagKeys", "");
     if let Some(before) = call.user.terms() {
-        let passes_on = |key: &str| before.transitive.iter().any(|it| it.eq_ignore_ascii_case(key));
+        let passes_on = |key: &str| before.transitive.iter().any(|it| eq_ignoring_case(it, key));
         terms
             .tags
             .extend(before.tags.iter().filter(|(key, _)| passes_on(key)).cloned());

@@ -2,15 +2,16 @@
 //! the issuer, the role's account has it as a provider for the token's audience, and the role trusts that provider.
 
 use super::arn::{Arn, arn};
-use super::call::{Request, with_each};
+use super::call::{Request, with_session};
 use super::error::{IamError, Result};
 use super::parameters::must;
 use super::sts::{self, Candidate, SOURCE_IDENTITY};
 use crate::data::settings::Terms;
-use crate::policy::{Identity, Principal};
+use crate::policy::{Fact, Identity, NamedFacts, Principal};
 use jsonwebtoken::Validation;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use ullage_model::namespace::identity::{Detail, EntityRow, Kind};
@@ -19,6 +20,8 @@ use ullage_model::namespace::identity::{Detail, EntityRow, Kind};
 const TOKEN_CHARACTERS_MAX: usize = 20_000;
 /// By how much an issuer's clock may be ahead of the gateway's.
 const CLOCK_SKEW_SECONDS: f64 = 60.0;
+/// The flat form of session tags, for issuers that cannot nest claims. The tag's key follows.
+const FLAT_TAG: &str = "https://aws.amazon.com/tags/principal_tags/";
 
 /// What is used of an ID token.
 #[derive(Debug, Deserialize)]
@@ -35,6 +38,65 @@ pub(super) struct Claims {
     tags: TagsClaim,
     #[serde(rename = "https://aws.amazon.com/source_identity")]
     source_identity: Option<String>,
+    #[serde(rename = "https://aws.amazon.com/tags/transitive_tag_keys")]
+    flat_transitive_tag_keys: Option<Texts>,
+    #[serde(flatten)]
+    others: BTreeMap<String, Value>,
+}
+
+impl Claims {
+    /// The session tags, in the nested and the flat form together.
+    fn session_tags(&self) -> Result<Vec<(String, String)>> {
+        let mut tags = Vec::new();
+        let mut add = |key: &str, values: &Texts| {
+            tags.extend(values.all().iter().map(|value| (key.to_owned(), value.clone())));
+        };
+        for (key, values) in &self.tags.principal_tags {
+            add(key, values);
+        }
+        for (claim, value) in &self.others {
+            if let Some(key) = claim.strip_prefix(FLAT_TAG) {
+                let values = Texts::deserialize(value)
+                    .map_err(|_| invalid_token(format!("The claim {claim} must be a string.")))?;
+                add(key, &values);
+            }
+        }
+        tags.sort();
+        tags.dedup();
+        Ok(tags)
+    }
+
+    /// Adds the claims that only the trust policy sees, as `ISSUER:CLAIM`. Keys that `facts` already has take precedence.
+    fn add_to<'f>(&self, facts: NamedFacts<'f>, issuer: &str) -> NamedFacts<'f> {
+        let mut by_key: BTreeMap<String, Fact<'static>> = BTreeMap::new();
+        for (claim, value) in &self.others {
+            let fact = match value {
+                Value::Array(values) => Fact::set(values.iter().filter_map(scalar)),
+                value => Fact::of(scalar(value)),
+            };
+            let key = claim.to_lowercase();
+            let fact = match by_key.remove(&key) {
+                None | Some(Fact::Absent) => fact,
+                Some(earlier) => Fact::Ambiguous([earlier.values(), fact.values()].concat()),
+            };
+            by_key.insert(key, fact);
+        }
+        let facts = facts
+            .with(format!("{issuer}:iss"), &self.iss)
+            .with_fact(format!("{issuer}:azp"), Fact::of(self.azp.clone()))
+            .with_all(format!("{issuer}:oaud"), self.aud.all().to_vec());
+        by_key.into_iter().fold(facts, |facts, (claim, fact)| {
+            facts.with_fact(format!("{issuer}:{claim}"), fact)
+        })
+    }
+}
+
+fn scalar(value: &Value) -> Option<String> {
+    match value {
+        Value::String(text) => Some(text.clone()),
+        Value::Bool(_) | Value::Number(_) => Some(value.to_string()),
+        Value::Null | Value::Array(_) | Value::Object(_) => None,
+    }
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -143,14 +205,12 @@ pub(super) async fn assume(request: &Request<'_>, claims: &Claims) -> Result<Str
         .ok_or_else(|| invalid_token("The token's audience is none of the provider's client ids."))?;
     let provider = arn(row);
     let mut terms = Terms {
+        tags: claims.session_tags()?,
         transitive: claims.tags.transitive_tag_keys.clone(),
         ..Terms::default()
     };
-    for (key, values) in &claims.tags.principal_tags {
-        terms
-            .tags
-            .extend(values.all().iter().map(|value| (key.clone(), value.clone())));
-    }
+    let flat_transitive = claims.flat_transitive_tag_keys.iter().flat_map(Texts::all);
+    terms.transitive.extend(flat_transitive.cloned());
     terms.facts = vec![
         ("aws:FederatedProvider".to_owned(), provider.clone()),
         (format!("{name}:sub"), claims.sub.clone()),
@@ -162,17 +222,12 @@ pub(super) async fn assume(request: &Request<'_>, claims: &Claims) -> Result<Str
             .clone()
             .map(|it| (SOURCE_IDENTITY.to_owned(), it)),
     );
+    let methods = claims.amr.iter().flat_map(Texts::all);
+    terms
+        .facts
+        .extend(methods.map(|method| (format!("{name}:amr"), method.clone())));
     let principal = Principal::Federated(&provider);
-    let facts = with_each(request.facts_of(principal), "", &terms.facts)
-        .with_all(format!("{name}:oaud"), claims.aud.all().to_vec())
-        .with_all(
-            format!("{name}:amr"),
-            claims
-                .amr
-                .as_ref()
-                .map(|it| it.all().to_vec())
-                .unwrap_or_default(),
-        );
+    let facts = claims.add_to(with_session(request.facts_of(principal), &terms.facts), name);
     let candidate = Candidate {
         principal,
         identity: Identity::default(),

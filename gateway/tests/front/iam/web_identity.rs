@@ -1,5 +1,7 @@
 //! ID tokens of an issuer on loopback.
 
+mod claims;
+
 use super::{Answer, FIRST, Gateway, Keys, form, provided};
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
 use jsonwebtoken::jwk::Jwk;

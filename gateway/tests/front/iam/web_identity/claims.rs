@@ -1,0 +1,157 @@
+//! Claims and session tags of ID tokens as condition keys.
+
+use super::{Issuer, present, sign};
+use crate::Gateway;
+use crate::access::root as send_as_root;
+use crate::iam::{FIRST, Keys, allow, policy, provided, start};
+use jsonwebtoken::Algorithm;
+use serde_json::{Value, json};
+use ullage_gateway::policy::{Policy, PolicyKind};
+
+const TEAM_TAG: &str = "https://aws.amazon.com/tags/principal_tags/Team";
+
+fn trusting(effect: &str, issuer: &str) -> Value {
+    json!({"Effect": effect, "Action": "sts:*", "Principal": {"Federated": format!("{FIRST}:oidc-provider/{issuer}")}})
+}
+
+/// A gateway with a provider for a new issuer, and the role `r`, which trusts every token of it.
+async fn start_with_issuer() -> (Gateway, Keys, Issuer) {
+    let issuer = Issuer::start("").await;
+    let gateway = Gateway::start_set(|settings| settings.oidc_issuers = vec![issuer.url.clone()]).await;
+    gateway.metad.finalize_upgrade();
+    let root = Keys::root(&gateway);
+    let url = &issuer.url;
+    root.does(&format!(
+        "CreateOpenIDConnectProvider Url={url} ClientIDList.member.1=store"
+    ))
+    .await;
+    root.role("r", trusting("Allow", url.trim_start_matches("http://")))
+        .await;
+    (gateway, root, issuer)
+}
+
+fn token(issuer: &Issuer, more: &Value) -> String {
+    let mut claims = issuer.claims();
+    claims
+        .as_object_mut()
+        .unwrap()
+        .extend(more.as_object().unwrap().clone());
+    sign(Algorithm::ES256, &issuer.key, &claims)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_trust_policy_can_deny_by_any_claim_or_flat_tag() {
+    let (gateway, root, issuer) = start_with_issuer().await;
+    let name = issuer.url.trim_start_matches("http://");
+    let claim = |claim: &str| format!("{name}:{claim}");
+    for (key, value, claims) in [
+        (
+            claim("email"),
+            "eve@example.com",
+            json!({"email": "eve@example.com"}),
+        ),
+        (claim("ref"), "refs/heads/test", json!({"ref": "refs/heads/test"})),
+        (claim("ref"), "bad", json!({"Ref": "good", "ref": "bad"})),
+        (claim("email_verified"), "false", json!({"email_verified": false})),
+        (
+            claim("custom:groups"),
+            "guests",
+            json!({"custom:groups": ["staff", "guests"]}),
+        ),
+        (claim("azp"), "store", json!({"azp": "store"})),
+        (claim("amr"), "pwd", json!({"amr": ["otp", "pwd"]})),
+        (claim("sub"), "eve", json!({"sub": "eve", "SUB": "job"})),
+        ("aws:RequestTag/team".to_owned(), "red", json!({TEAM_TAG: "red"})),
+        (
+            "sts:TransitiveTagKeys".to_owned(),
+            "Team",
+            json!({TEAM_TAG: "red", "https://aws.amazon.com/tags/transitive_tag_keys": ["Team"]}),
+        ),
+    ] {
+        let trust = policy(&[
+            trusting("Allow", name),
+            provided(trusting("Deny", name), json!({key: value})),
+        ]);
+        root.does(&format!(
+            "UpdateAssumeRolePolicy RoleName=r PolicyDocument={trust}"
+        ))
+        .await;
+        present(&gateway, &token(&issuer, &claims))
+            .await
+            .expect_error(403, "AccessDenied");
+        present(&gateway, &token(&issuer, &json!({"nested": {"a": 1}})))
+            .await
+            .expect(200);
+    }
+    let malformed = token(&issuer, &json!({TEAM_TAG: {"a": 1}}));
+    present(&gateway, &malformed)
+        .await
+        .expect_error(400, "InvalidIdentityToken");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bucket_policy_sees_the_tags_and_claims_that_a_session_keeps() {
+    let (gateway, root, issuer) = start_with_issuer().await;
+    assert_eq!(root.put("/cellar").await, 200);
+    let name = issuer.url.trim_start_matches("http://");
+    let claims =
+        json!({TEAM_TAG: "red", "amr": ["otp", "pwd"], "https://aws.amazon.com/source_identity": "ann"});
+    let session = Keys::answered(gateway.s3, &present(&gateway, &token(&issuer, &claims)).await);
+    for (key, value) in [
+        ("aws:PrincipalTag/team".to_owned(), "red".to_owned()),
+        ("aws:SourceIdentity".to_owned(), "ann".to_owned()),
+        (
+            "aws:FederatedProvider".to_owned(),
+            format!("{FIRST}:oidc-provider/{name}"),
+        ),
+        (format!("{name}:sub"), "job".to_owned()),
+        (format!("{name}:aud"), "store".to_owned()),
+        (format!("{name}:amr"), "pwd".to_owned()),
+    ] {
+        for (value, status) in [(value.as_str(), 403), ("other", 200)] {
+            let deny = json!({"Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": "*"});
+            let document = policy(&[provided(deny, json!({&key: value}))]);
+            send_as_root(&gateway, "PUT", "/cellar?policy", &[], &document)
+                .await
+                .expect(204);
+            assert_eq!(session.put("/cellar/k").await, status, "{key}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_that_can_never_be_set_is_rejected_when_stored_but_still_loads() {
+    let (_gateway, root) = start().await;
+    let trust = trusting("Allow", "id.example.com");
+    root.role("r", trust.clone()).await;
+    let in_trust = (PolicyKind::Trust, "UpdateAssumeRolePolicy RoleName=r", trust);
+    let in_role = (
+        PolicyKind::Identity,
+        "PutRolePolicy RoleName=r PolicyName=p",
+        allow("s3:*", "*"),
+    );
+    for ((kind, action, statement), key, is_valid) in [
+        (&in_trust, "id.example.com:email", true),
+        (&in_trust, "aws:PrincipalOrgID", true),
+        (&in_trust, "iam:ResourceTag/team", true),
+        (&in_trust, "other.example.com:email", false),
+        (&in_trust, "https://id.example.com:sub", false),
+        (&in_trust, "sts:ExternalIdd", false),
+        (&in_trust, "s3:prefix", false),
+        (&in_role, "id.example.com:sub", true),
+        (&in_role, "aws:ResourceOrgID", true),
+        (&in_role, "kms:ViaService", true),
+        (&in_role, "id.example.com:email", false),
+        (&in_role, "aws:SourceIpp", false),
+        (&in_role, "s3:prefixx", false),
+    ] {
+        let document = policy(&[provided(statement.clone(), json!({key: "x"}))]);
+        let request = format!("{action} PolicyDocument={document}");
+        if is_valid {
+            root.does(&request).await;
+        } else {
+            root.fails(&request, "MalformedPolicyDocument").await;
+        }
+        assert!(Policy::parse(&document, *kind).is_ok(), "{key}");
+    }
+}
