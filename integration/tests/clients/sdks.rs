@@ -67,3 +67,13 @@ async fn pyarrow_writes_and_reads_parquet_datasets() -> anyhow::Result<()> {
 async fn boto3_appends_and_renames() -> anyhow::Result<()> {
     run_program("boto3_appends_and_renames", "python", &["features/edits.py"]).await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn boto3_cannot_bypass_policy_conditions() -> anyhow::Result<()> {
+    run_program(
+        "boto3_cannot_bypass_policy_conditions",
+        "python",
+        &["features/policies.py"],
+    )
+    .await
+}
