@@ -222,7 +222,10 @@ async fn pages_depend_only_on_the_callers_own_objects() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_uploader_does_not_see_the_key_that_another_account_gave_its_object() {
     let gateway = start(0).await;
-    put(&gateway, PRIVATE, "/inbox", "").await;
+    let ownership = [("x-amz-object-ownership", "BucketOwnerEnforced")];
+    send_as(&gateway, PRIVATE, "PUT", "/inbox", &ownership, "")
+        .await
+        .expect(200);
     let statement = json!({"Effect": "Allow", "Principal": {"AWS": "000000000002"}, "Action": "s3:PutObject", "Resource": "arn:aws:s3:::inbox/*"});
     let policy = json!({"Version": "2012-10-17", "Statement": [statement]}).to_string();
     root(&gateway, "PUT", "/inbox?policy", &[], &policy)
