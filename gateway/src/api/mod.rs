@@ -11,5 +11,5 @@ pub mod outbox;
 pub mod reports;
 mod reservations;
 pub mod s3;
+pub mod s3_client;
 pub(crate) mod select_slots;
-mod signing;

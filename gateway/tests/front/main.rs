@@ -49,6 +49,7 @@ mod random;
 mod releases;
 mod replication;
 mod reservations;
+mod s3_client;
 mod select;
 mod tagging;
 mod tenants;

@@ -1,7 +1,7 @@
 //! The admin API's errors: a status, a code for programs, a message for people.
 
 use crate::api::s3::S3Error;
-use crate::api::signing::Unsignable;
+use crate::api::s3_client::signing::Unsignable;
 use crate::cluster::local_fats::LocalFatError;
 use crate::error::Error;
 use http::StatusCode;

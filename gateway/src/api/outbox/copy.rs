@@ -1,16 +1,18 @@
 //! Replicating one version, or a change of it, by ordinary S3 requests.
 //!
 //! An object is sent in the parts that it was made of, so its entity tag and its checksum stay. Digests go before the bytes: what is
-//! too long to be held is read twice, once for them and once as it is sent.
+//! too long to be held is read twice, once for them and once as it is sent. If the target rejects the object's checksum
+//! algorithm, the object is sent again without that checksum; MD5 and SHA-256 still protect every request.
 
-use super::remote::{Answer, Headers, Payload, Remote, Request};
+use super::remote::{Remote, is_transit_error};
 use super::sender::Failure;
 use crate::api::s3::call::convert::{self, time};
-use crate::api::s3::checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher};
+use crate::api::s3::checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumType};
 use crate::api::s3::operations::object_lock::{hold_word, mode_word};
 use crate::api::s3::operations::replication::{REPLICA, STATUS};
 use crate::api::s3::percent::{Slash, encode};
 use crate::api::s3::xml::XmlWriter;
+use crate::api::s3_client::{self, Headers, Payload, Response, Upload, UploadedPart};
 use crate::data::get::{Lookup, ObjectName};
 use crate::data::store::Store;
 use crate::error::Error;
@@ -18,13 +20,14 @@ use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use http::{Method, StatusCode};
-use reqwest::Body;
+use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
-use tracing::debug;
+use tracing::{debug, info};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::ids::VersionId;
+use ullage_model::limits::{PART_BYTES_MAX, PART_BYTES_MIN, PARTS_PER_UPLOAD};
 use ullage_model::namespace::outbox::{Outcome, Replica, TEXT_BYTES_MAX, TargetId, Transfer};
 use ullage_model::namespace::rows::{Content, Etag, Metadata, VersionRow};
 use ullage_model::wire::metad::ByteRange;
@@ -33,10 +36,7 @@ use ullage_model::wire::metad::ByteRange;
 const HELD_BYTES_MAX: u64 = 1 << 20;
 /// Of one read of the source, which may not last for ever, however slow the target is.
 const READ_BYTES: u64 = 64 << 20;
-/// S3's bounds of a part but the last, and of a single PUT.
-const PART_BYTES_MIN: u64 = 5 << 20;
-const PART_BYTES_MAX: u64 = 5 << 30;
-/// Of the parts of an object whose own will not do: 10,000 of them hold the largest.
+/// The smallest part size for an object that cannot be sent in its original parts.
 const PART_BYTES: u64 = 1 << 30;
 const PARTS_PER_PAGE: usize = 1000;
 /// Pauses before a part is tried again. After the last the whole object is.
@@ -98,16 +98,12 @@ impl Source {
             // Clients' requests share this thread.
             tokio::task::yield_now().await;
         }
-        let body = held.map_or_else(|| Body::wrap_stream(self.read(range)), Body::from);
-        Ok((
-            Payload {
-                body,
-                bytes,
-                md5: md5.finish(),
-                sha256: sha256.finish(),
-            },
-            own.map(ChecksumHasher::finish),
-        ))
+        let (source, held) = (self.clone(), held.map(Bytes::from));
+        let payload = Payload::streamed(bytes, md5.finish(), sha256.finish(), move || match &held {
+            Some(held) => stream::iter([Ok(held.clone())]).boxed(),
+            None => source.read(range.clone()).map_err(io::Error::other).boxed(),
+        });
+        Ok((payload, own.map(ChecksumHasher::finish)))
     }
 
     /// The parts to send it in; none for a single PUT.
@@ -125,14 +121,22 @@ impl Source {
             },
             _ => {}
         }
-        let will_do = parts.split_last().is_some_and(|(last, others)| {
-            last.end == version.bytes && others.iter().all(|part| part.end - part.start >= PART_BYTES_MIN)
+        Ok(plan_parts(parts, version.bytes))
+    }
+}
+
+/// Returns the `original` parts if S3 accepts them, and otherwise equal parts, or none if a single PUT can carry the object.
+fn plan_parts(original: Vec<Range<u64>>, bytes: u64) -> Vec<Range<u64>> {
+    let size = |part: &Range<u64>| part.end - part.start;
+    let are_valid = original.len() <= PARTS_PER_UPLOAD as usize
+        && original.iter().all(|part| size(part) <= PART_BYTES_MAX)
+        && original.split_last().is_some_and(|(last, others)| {
+            last.end == bytes && others.iter().all(|part| size(part) >= PART_BYTES_MIN)
         });
-        Ok(match version.bytes {
-            _ if will_do => parts,
-            ..=PART_BYTES_MAX => Vec::new(),
-            bytes => cut(0..bytes, PART_BYTES),
-        })
+    match bytes {
+        _ if are_valid => original,
+        ..=PART_BYTES_MAX => Vec::new(),
+        _ => cut(0..bytes, bytes.div_ceil(PARTS_PER_UPLOAD.into()).max(PART_BYTES)),
     }
 }
 
@@ -195,28 +199,23 @@ pub(super) async fn replicate(
     let there = Replica::of(metadata, target).and_then(|it| it.version.as_deref());
     let there = there
         .ok_or_else(|| Failure::Permanent("the store has told no version id of the replica".to_owned()))?;
-    let query = [(subresource, ""), ("versionId", there)];
-    remote
-        .call(Request {
-            payload: Payload::of(document),
-            ..Request::new(Method::PUT, key, &query)
-        })
-        .await?;
+    let request = remote.request(Method::PUT, key).query(subresource, "");
+    let request = request.query("versionId", there).payload(Payload::of(document));
+    remote.client.call(&request).await?;
     Ok(Outcome::Delivered)
 }
 
 async fn delete(remote: &Remote, key: &str) -> Result<Outcome, Failure> {
     // Without versioning the same request would erase the replica.
     remote.require_versioning().await?;
-    let current = remote.send(Request::new(Method::HEAD, key, &[])).await?;
-    if current.status != StatusCode::NOT_FOUND {
-        remote
-            .call(Request {
-                headers: vec![header(STATUS, REPLICA)],
-                ..Request::new(Method::DELETE, key, &[])
-            })
-            .await?;
+    match remote.client.call(&remote.request(Method::HEAD, key)).await {
+        Err(error) if error.status() == Some(StatusCode::NOT_FOUND) => return Ok(Outcome::Delivered),
+        Err(error) if error.status().is_none() => return Err(error.into()),
+        // The target's credentials need not be allowed to read.
+        _ => {}
     }
+    let request = remote.request(Method::DELETE, key).header(STATUS, REPLICA);
+    remote.client.call(&request).await?;
     Ok(Outcome::Delivered)
 }
 
@@ -226,131 +225,157 @@ async fn object(
     remote: &Remote,
     mut headers: Headers,
 ) -> Result<Outcome, Failure> {
-    let key = source.name.key.as_str();
+    headers.push(header(STATUS, REPLICA));
+    let parts = source.parts(version).await?;
     let checksum = version
         .checksum
         .as_ref()
-        .map(|it| (convert::algorithm(it.algorithm), convert::kind(it.kind)));
-    let parts = source.parts(version).await?;
-    if parts.is_empty() {
-        let (payload, own) = source
-            .payload(0..version.bytes, checksum.map(|(algorithm, _)| algorithm))
-            .await?;
-        headers.extend(own.map(checksum_header));
-        headers.push(header(STATUS, REPLICA));
-        let answer = remote
-            .call(Request {
-                headers,
-                payload,
-                ..Request::new(Method::PUT, key, &[])
-            })
-            .await?;
-        required(answer.header("etag"), "an ETag")?;
-        return Ok(stored(&answer));
-    }
-    let checksum = checksum.filter(|(algorithm, kind)| algorithm.allows(*kind));
-    if let Some((algorithm, kind)) = checksum {
-        headers.push(header("x-amz-checksum-algorithm", algorithm.as_str()));
-        headers.push(header("x-amz-checksum-type", kind.as_str()));
-    }
-    headers.push(header(STATUS, REPLICA));
-    let begun = remote
-        .call(Request {
-            headers,
-            ..Request::new(Method::POST, key, &[("uploads", "")])
-        })
-        .await?;
-    let id = required(
-        begun.element("InitiateMultipartUploadResult", "UploadId"),
-        "an UploadId",
-    )?;
-    let upload = Upload {
+        .map(|it| (convert::algorithm(it.algorithm), convert::kind(it.kind)))
+        .filter(|(algorithm, kind)| parts.is_empty() || algorithm.allows(*kind));
+    let mut copy = ObjectCopy {
         source,
         remote,
-        id: &id,
-        algorithm: checksum.map(|(algorithm, _)| algorithm),
+        bytes: version.bytes,
+        parts,
+        headers,
+        checksum,
     };
-    let done = Box::pin(upload.send(parts)).await;
-    if done.is_err()
-        && let Err(error) = remote
-            .call(Request::new(Method::DELETE, key, &[("uploadId", &id)]))
-            .await
+    let mut result = Box::pin(copy.send()).await;
+    if let (Some((algorithm, _)), Err(CopyError::Target(error))) = (checksum, &result)
+        // Stores share no error code for this: MinIO, for one, returns InvalidRequestParameter.
+        && matches!(error.status(), Some(StatusCode::BAD_REQUEST | StatusCode::NOT_IMPLEMENTED))
+        && !error.is_transient()
     {
-        debug!(%error, "the upload of a replica is left open");
-    }
-    done
-}
-
-/// A multipart upload at the target.
-struct Upload<'a> {
-    source: &'a Source,
-    remote: &'a Remote,
-    id: &'a str,
-    algorithm: Option<ChecksumAlgorithm>,
-}
-
-impl Upload<'_> {
-    async fn send(&self, parts: Vec<Range<u64>>) -> Result<Outcome, Failure> {
-        let mut xml = XmlWriter::new();
-        xml.root("CompleteMultipartUpload");
-        for (number, range) in (1..).zip(parts) {
-            let mut pauses = PART_PAUSES.into_iter();
-            let (etag, checksum) = loop {
-                match (self.part(number, range.clone()).await, pauses.next()) {
-                    (Err(Failure::Temporary(_)), Some(pause)) => tokio::time::sleep(pause).await,
-                    (sent, _) => break sent?,
-                }
-            };
-            xml.open("Part");
-            xml.number("PartNumber", number);
-            xml.text("ETag", &etag);
-            if let Some(checksum) = checksum {
-                xml.text(checksum.algorithm().element(), &checksum.to_base64());
-            }
-            xml.close("Part");
+        copy.checksum = None;
+        result = Box::pin(copy.send()).await;
+        if result.is_ok() {
+            let (key, algorithm) = (&source.name.key, algorithm.as_str());
+            info!(
+                ?key,
+                algorithm, "the target rejected an object's checksum; replicated without it"
+            );
         }
-        xml.close("CompleteMultipartUpload");
-        // The parts may have taken hours.
-        self.remote.require_versioning().await?;
-        let query = [("uploadId", self.id)];
-        let complete = Request {
-            headers: vec![header(STATUS, REPLICA)],
-            payload: Payload::of(xml.finish()),
-            ..Request::new(Method::POST, &self.source.name.key, &query)
-        };
-        let answer = self.remote.call(complete).await?;
-        required(answer.element("CompleteMultipartUploadResult", "ETag"), "an ETag")?;
-        Ok(stored(&answer))
     }
-
-    async fn part(&self, number: u64, range: Range<u64>) -> Result<(String, Option<Checksum>), Failure> {
-        let (payload, checksum) = self.source.payload(range, self.algorithm).await?;
-        let number = number.to_string();
-        let query = [("partNumber", number.as_str()), ("uploadId", self.id)];
-        let headers = checksum.map(checksum_header).into_iter().collect();
-        let answer = self
-            .remote
-            .call(Request {
-                headers,
-                payload,
-                ..Request::new(Method::PUT, &self.source.name.key, &query)
-            })
-            .await?;
-        let etag = answer.header("etag").filter(|etag| etag.len() <= TEXT_BYTES_MAX);
-        Ok((required(etag, "an ETag")?.to_owned(), checksum))
-    }
-}
-
-/// What every store answers. A server that says 200 to anything has stored nothing.
-fn required<T>(found: Option<T>, what: &str) -> Result<T, Failure> {
-    found.ok_or_else(|| Failure::Temporary(format!("the store's answer lacks {what}")))
-}
-
-fn stored(answer: &Answer) -> Outcome {
-    let version = answer
+    let response = result?;
+    let id = response
         .header("x-amz-version-id")
         .filter(|id| *id != "null" && id.len() <= TEXT_BYTES_MAX);
-    version.map_or(Outcome::Delivered, |id| Outcome::Stored(id.to_owned()))
+    Ok(id.map_or(Outcome::Delivered, |id| Outcome::Stored(id.to_owned())))
+}
+
+/// Keeps the target's error intact until the caller has decided whether to retry without the checksum.
+enum CopyError {
+    Target(s3_client::Error),
+    Other(Failure),
+}
+
+impl From<s3_client::Error> for CopyError {
+    fn from(error: s3_client::Error) -> Self {
+        Self::Target(error)
+    }
+}
+
+impl From<Error> for CopyError {
+    fn from(error: Error) -> Self {
+        Self::Other(error.into())
+    }
+}
+
+impl From<CopyError> for Failure {
+    fn from(error: CopyError) -> Self {
+        match error {
+            CopyError::Target(error) => error.into(),
+            CopyError::Other(failure) => failure,
+        }
+    }
+}
+
+impl CopyError {
+    fn is_worth_retrying_part(&self) -> bool {
+        match self {
+            Self::Target(error) => error.is_transient() || error.code().is_some_and(is_transit_error),
+            Self::Other(failure) => !matches!(failure, Failure::Permanent(_)),
+        }
+    }
+}
+
+/// The transfer of one version's bytes.
+struct ObjectCopy<'a> {
+    source: &'a Source,
+    remote: &'a Remote,
+    bytes: u64,
+    /// Empty for a single PUT.
+    parts: Vec<Range<u64>>,
+    headers: Headers,
+    checksum: Option<(ChecksumAlgorithm, ChecksumType)>,
+}
+
+impl ObjectCopy<'_> {
+    async fn send(&self) -> Result<Response, CopyError> {
+        let (client, key) = (&self.remote.client, self.source.name.key.as_str());
+        let mut headers = self.headers.clone();
+        if self.parts.is_empty() {
+            let (payload, checksum) = self.payload(0..self.bytes).await?;
+            let request = self.remote.request(Method::PUT, key).headers(headers);
+            let response = client.call(&request.checksum(checksum).payload(payload)).await?;
+            response.etag()?;
+            return Ok(response);
+        }
+        if let Some((algorithm, kind)) = self.checksum {
+            headers.push(header("x-amz-checksum-algorithm", algorithm.as_str()));
+            headers.push(header("x-amz-checksum-type", kind.as_str()));
+        }
+        let upload = client.create_upload(&self.remote.bucket, key, headers).await?;
+        let result = Box::pin(self.send_parts(&upload)).await;
+        if result.is_err()
+            && let Err(error) = client.abort_upload(&upload).await
+        {
+            debug!(%error, "the upload of a replica is left open");
+        }
+        result
+    }
+
+    async fn send_parts(&self, upload: &Upload) -> Result<Response, CopyError> {
+        let mut uploaded = Vec::new();
+        for (number, range) in (1..).zip(&self.parts) {
+            let mut pauses = PART_PAUSES.into_iter();
+            uploaded.push(loop {
+                match (self.send_part(upload, number, range.clone()).await, pauses.next()) {
+                    (Err(error), Some(pause)) if error.is_worth_retrying_part() => {
+                        tokio::time::sleep(pause).await;
+                    }
+                    (result, _) => break result?,
+                }
+            });
+        }
+        // The parts may have taken hours.
+        self.remote.require_versioning().await.map_err(CopyError::Other)?;
+        let headers = vec![header(STATUS, REPLICA)];
+        Ok(self
+            .remote
+            .client
+            .complete_upload(upload, &uploaded, headers)
+            .await?)
+    }
+
+    async fn send_part(
+        &self,
+        upload: &Upload,
+        number: usize,
+        range: Range<u64>,
+    ) -> Result<UploadedPart, CopyError> {
+        let (payload, checksum) = self.payload(range).await?;
+        Ok(self
+            .remote
+            .client
+            .upload_part(upload, number, payload, checksum)
+            .await?)
+    }
+
+    async fn payload(&self, range: Range<u64>) -> Result<(Payload, Option<Checksum>), Error> {
+        let algorithm = self.checksum.map(|(algorithm, _)| algorithm);
+        self.source.payload(range, algorithm).await
+    }
 }
 
 /// The headers that give a replica a version's metadata, tags and lock.
@@ -404,10 +429,34 @@ fn tagging(metadata: &Metadata) -> String {
     })
 }
 
-fn checksum_header(checksum: Checksum) -> (String, String) {
-    header(checksum.algorithm().header(), &checksum.to_base64())
-}
-
 fn header(name: &str, value: &str) -> (String, String) {
     (name.to_owned(), value.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{PART_BYTES_MAX, PART_BYTES_MIN, cut, plan_parts};
+    use ullage_model::limits::OBJECT_BYTES_MAX;
+
+    #[test]
+    fn parts_stay_within_the_limits_of_s3_up_to_the_largest_object() {
+        for bytes in [
+            PART_BYTES_MAX + 1,
+            (10_000 << 30) + 1,
+            OBJECT_BYTES_MAX - 1,
+            OBJECT_BYTES_MAX,
+        ] {
+            // No parts, one oversized part, and too many parts.
+            for original in [Vec::new(), cut(0..bytes, bytes), cut(0..bytes, bytes / 10_001)] {
+                let parts = plan_parts(original, bytes);
+                assert!(parts.len() <= 10_000, "{} parts for {bytes} bytes", parts.len());
+                let size = parts[0].end;
+                assert!((PART_BYTES_MIN..=PART_BYTES_MAX).contains(&size), "{size}");
+                assert!(
+                    parts == cut(0..bytes, size),
+                    "the parts of {bytes} bytes have gaps"
+                );
+            }
+        }
+    }
 }

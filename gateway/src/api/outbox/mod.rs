@@ -3,6 +3,7 @@
 //! Every gateway looks at all queues once a second, and claims those in which something waits and which no live session has. Each
 //! claimed queue has a task of its own (`worker`), so a target that hangs holds up no other.
 
+mod backlog;
 mod copy;
 pub(crate) mod events;
 mod metrics;

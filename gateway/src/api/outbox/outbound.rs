@@ -4,7 +4,7 @@
 
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::redirect::Policy;
-use reqwest::{Certificate, Client, Response, Url};
+use reqwest::{Certificate, Client, ClientBuilder, Response, Url};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -87,19 +87,23 @@ impl Resolve for Resolver {
 
 /// A client for `url` that trusts `authorities`, in PEM, or else those of the system.
 pub(super) fn client(url: &Url, authorities: Option<&str>) -> reqwest::Result<Client> {
+    builder(url, authorities)?.build()
+}
+
+/// The settings of [`client`], for a caller that adds its own.
+pub(super) fn builder(url: &Url, authorities: Option<&str>) -> reqwest::Result<ClientBuilder> {
     let client = Client::builder()
         .user_agent(concat!("Ullage/", env!("CARGO_PKG_VERSION")))
         .no_proxy()
         .redirect(Policy::none())
         .dns_resolver(Resolver)
         .connect_timeout(PATIENCE);
-    match authorities {
+    Ok(match authorities {
         Some(pem) => client.tls_certs_only(Certificate::from_pem_bundle(pem.as_bytes())?),
         // Small systems have no authorities, and plain HTTP needs none.
         None if url.scheme() == "http" => client.tls_certs_only([]),
         None => client,
-    }
-    .build()
+    })
 }
 
 /// The body of an answer, or the beginning of a long one.

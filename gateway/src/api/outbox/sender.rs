@@ -20,9 +20,12 @@ use zeroize::Zeroizing;
 /// Why an entry was not delivered, in words for operators and without secrets.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum Failure {
-    /// It is tried again. Events fail in no other way.
+    /// The target as a whole is unavailable. All entries wait, and are retried.
     #[error("{0}")]
     Temporary(String),
+    /// The target responds, but this entry failed. It is retried while other keys continue.
+    #[error("{0}")]
+    Entry(String),
     /// The target will not take this replica.
     #[error("{0}")]
     Permanent(String),
@@ -48,6 +51,7 @@ impl From<Error> for Failure {
         match error {
             // Its KMS key is disabled, perhaps for good.
             Error::Rejected(Rejection::Encryption(problem)) => Self::Permanent(problem.to_string()),
+            Error::Unreadable { .. } | Error::Cut(_) | Error::Crypt(_) => Self::Entry(error.to_string()),
             error => Self::of(error),
         }
     }
@@ -84,9 +88,9 @@ impl Sender {
         let row = &target.row;
         let url = outbound::url(row).map_err(Failure::Temporary)?;
         let secret = store.target_secret(row)?;
-        let client = || outbound::client(&url, row.authorities.as_deref());
+        let authorities = row.authorities.as_deref();
         let connection = match row.endpoint.clone() {
-            Endpoint::Webhook => Connection::Webhook(client()?, url, secret),
+            Endpoint::Webhook => Connection::Webhook(outbound::client(&url, authorities)?, url, secret),
             Endpoint::Nats {
                 subject,
                 jetstream,
@@ -103,15 +107,12 @@ impl Sender {
                 bucket,
                 region,
                 access_key,
-            } => Connection::S3(Box::new(Remote {
-                client: client()?,
-                url,
-                bucket,
-                region,
-                access_key,
-                secret_key: secret.unwrap_or_default(),
-                clock: Arc::clone(&shared.clock),
-            })),
+            } => Connection::S3(Box::new(Remote::new(
+                outbound::builder(&url, authorities)?,
+                (url, bucket, region),
+                (access_key, secret.unwrap_or_default()),
+                &shared.clock,
+            )?)),
         };
         Ok(Self {
             shared: Arc::clone(shared),
@@ -131,13 +132,11 @@ impl Sender {
                         version: Some(*version),
                         request_id: 0,
                     };
-                    return Box::pin(copy::replicate(
-                        &self.store,
-                        name,
-                        (self.target, &**remote),
-                        transfer,
-                    ))
-                    .await;
+                    let replicating = copy::replicate(&self.store, name, (self.target, &**remote), transfer);
+                    return match Box::pin(replicating).await {
+                        Ok(outcome) => Ok(outcome),
+                        Err(failure) => Err(remote.confirm(failure).await),
+                    };
                 }
                 (Work::Replicate(..), _) => {
                     return Err(Failure::Permanent("the target takes no replicas".to_owned()));
@@ -173,11 +172,14 @@ impl Sender {
                     request = request.bearer_auth(token.as_str());
                 }
                 let mut response = request.body(body).send().await?;
-                if !response.status().is_success() {
-                    return Err(Failure::Temporary(format!(
-                        "the webhook answered {}",
-                        response.status()
-                    )));
+                let status = response.status();
+                if !status.is_success() {
+                    let reason = format!("the webhook answered {status}");
+                    return Err(match status.as_u16() {
+                        // Authentication, overload and proxy errors do not depend on the event.
+                        401 | 403 | 407 | 408 | 429 | 502..=504 => Failure::Temporary(reason),
+                        _ => Failure::Entry(reason),
+                    });
                 }
                 // Read only to keep the connection: the status has said all.
                 drop(outbound::body(&mut response).await);

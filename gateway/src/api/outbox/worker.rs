@@ -1,31 +1,35 @@
-//! Working one queue off: a window of its oldest entries, of which those of different keys are delivered side by side.
+//! Delivers one target's queue. Entries of different keys are delivered concurrently.
 //!
-//! An entry is begun only when all earlier ones of its key are acknowledged. So whoever takes the queue over repeats at most the
-//! last one of each key, and the order holds.
+//! An entry starts only when all earlier ones of its key are acknowledged, so a gateway that takes over the queue repeats at most
+//! the last entry of each key, and the order holds.
+//!
+//! Failing entries must not delay the others. Retries get at most half of the concurrent deliveries, and while the target
+//! responds, new entries start without regard to earlier failures. During an outage the worker sends one probe for each backoff
+//! pause. It probes with the newest entry, in case the apparent outage is caused by the older entries themselves.
 
 use super::LOOK;
+use super::backlog::{Attempt, Backlog, Backoff};
 use super::metrics::OutboxMetrics;
 use super::sender::{Failure, Sender};
 use crate::api::context::ApiContext;
 use crate::data::store::Store;
 use crate::error::Error;
-use std::collections::{BTreeMap, BTreeSet};
+use futures::FutureExt as _;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
-use tracing::{debug, error, info, warn};
-use ullage_model::namespace::outbox::{
-    ENTRIES_PER_PAGE, Entry, OutboxCommand, Outcome, TEXT_BYTES_MAX, Target,
-};
+use tracing::{debug, info, warn};
+use ullage_model::namespace::outbox::{ENTRIES_PER_PAGE, OutboxCommand, Outcome, TEXT_BYTES_MAX, Target};
 
 /// Deliveries to one target at one time.
 const IN_FLIGHT: usize = 16;
-/// The pause after a first failure. It doubles with each further one.
-const BACKOFF_FIRST: Duration = Duration::from_millis(250);
-const BACKOFF_MAX: Duration = Duration::from_secs(30);
-/// After so many failures in a row, some five minutes, the queue is left to other gateways, which may reach the target.
-const FAILURES_PER_CLAIM: u32 = 16;
+const RETRIES_IN_FLIGHT: usize = IN_FLIGHT / 2;
+/// After an outage of this length the queue is released to other gateways, which may be able to reach the target.
+const OUTAGE_PER_CLAIM: Duration = Duration::from_secs(300);
+/// An entry that keeps failing is logged once, when it fails again after this many failures.
+const FAILURES_BEFORE_WARNING: u32 = 2;
 /// Between looks at a queue that was busy just now. The pause grows to [`LOOK`].
 const LOOK_BUSY: Duration = Duration::from_millis(20);
 /// A worker that had nothing to do for so long ends, and its connections with it.
@@ -34,15 +38,21 @@ const IDLE_MAX: Duration = Duration::from_secs(60);
 /// Delivers until the queue is idle or no longer this gateway's.
 pub(super) async fn run(shared: Arc<ApiContext>, store: Arc<Store>, metrics: OutboxMetrics, target: Target) {
     let mut worker = Worker {
-        sender: Sender::new(&shared, &store, &target).map(Arc::new),
-        error: target.queue.error.clone(),
+        courier: Arc::new(Courier {
+            sender: Sender::new(&shared, &store, &target),
+            store: Arc::clone(&store),
+            target: target.clone(),
+        }),
+        reported_error: target.queue.error.clone(),
         store,
         metrics,
         target,
-        window: BTreeMap::new(),
-        next: 0,
+        backlog: Backlog::default(),
         running: JoinSet::new(),
+        running_retries: 0,
         backoff: Backoff::none(),
+        outage_since: None,
+        error: None,
     };
     let ended = if worker.target.queue.is_removed {
         worker.discard().await
@@ -54,80 +64,94 @@ pub(super) async fn run(shared: Arc<ApiContext>, store: Arc<Store>, metrics: Out
     }
 }
 
-/// Failures in a row, and when to try again.
-#[derive(Clone, Copy)]
-struct Backoff {
-    failures: u32,
-    until: Instant,
+/// What the delivery tasks share.
+struct Courier {
+    store: Arc<Store>,
+    target: Target,
+    sender: Result<Sender, Failure>,
 }
 
-impl Backoff {
-    fn none() -> Self {
-        Self {
-            failures: 0,
-            until: Instant::now(),
+impl Courier {
+    /// Loads an entry and tries once to deliver it. A permanent failure becomes [`Outcome::Failed`].
+    async fn deliver(&self, attempt: &Attempt) -> Result<Outcome, Failure> {
+        let sender = self.sender.as_ref().map_err(Failure::clone)?;
+        let mut found = self
+            .store
+            .outbox_entries(self.target.id, attempt.number, 1)
+            .await?;
+        let Some((_, entry)) = found.pop().filter(|(number, _)| *number == attempt.number) else {
+            // Another gateway has acknowledged it, and acknowledging it again has no effect.
+            return Ok(Outcome::Delivered);
+        };
+        let result = AssertUnwindSafe(sender.deliver(&entry)).catch_unwind().await;
+        let result = result.unwrap_or_else(|_| Err(Failure::Entry("the delivery panicked".to_owned())));
+        let (name, bucket, key) = (&self.target.row.name, &entry.bucket_name, &entry.key);
+        match &result {
+            Err(Failure::Permanent(reason)) => {
+                warn!(
+                    name,
+                    bucket,
+                    ?key,
+                    ?reason,
+                    "replication of an object failed permanently"
+                );
+                return Ok(Outcome::Failed(bounded(format!("{reason} ({bucket}/{key})"))));
+            }
+            Err(Failure::Entry(reason)) if attempt.backoff.failures == FAILURES_BEFORE_WARNING => {
+                warn!(
+                    name,
+                    bucket,
+                    ?key,
+                    ?reason,
+                    "delivery for one key keeps failing; still retrying"
+                );
+            }
+            _ => {}
         }
+        result
     }
-
-    /// Tries that fail together count once.
-    fn fail(&mut self) {
-        let now = Instant::now();
-        if now >= self.until {
-            self.until = now
-                + BACKOFF_FIRST
-                    .saturating_mul(2_u32.saturating_pow(self.failures))
-                    .min(BACKOFF_MAX);
-            self.failures = self.failures.saturating_add(1);
-        }
-    }
-}
-
-struct Slot {
-    entry: Arc<Entry>,
-    is_running: bool,
-    backoff: Backoff,
-    /// Why its last try failed.
-    error: Option<String>,
 }
 
 struct Worker {
     store: Arc<Store>,
     metrics: OutboxMetrics,
     target: Target,
-    sender: Result<Arc<Sender>, Failure>,
-    /// By number; `ENTRIES_PER_PAGE` at most.
-    window: BTreeMap<u64, Slot>,
-    /// Entries below this number have been read.
-    next: u64,
-    running: JoinSet<(u64, Result<Outcome, Failure>)>,
-    /// Of the target as a whole.
+    courier: Arc<Courier>,
+    backlog: Backlog,
+    running: JoinSet<(Attempt, Result<Outcome, Failure>)>,
+    running_retries: usize,
+    /// Of the target as a whole: any failure extends it, and any finished entry resets it.
     backoff: Backoff,
-    /// The error that the queue's row shows.
+    /// Since when every attempt has ended in a failure of the whole target.
+    outage_since: Option<Instant>,
+    /// The latest failure, while any entry is being retried.
     error: Option<String>,
+    /// The error that the queue's row shows.
+    reported_error: Option<String>,
 }
 
 impl Worker {
     async fn deliver(&mut self) -> Result<(), Error> {
         let mut busy = Instant::now();
-        while self.backoff.failures < FAILURES_PER_CLAIM || !self.running.is_empty() {
-            self.fill().await?;
-            if self.window.is_empty() && busy.elapsed() > IDLE_MAX {
+        while self.outage_since.is_none_or(|it| it.elapsed() < OUTAGE_PER_CLAIM) || !self.running.is_empty() {
+            if self.scan().await? {
+                busy = Instant::now();
+            }
+            if self.backlog.is_empty() && busy.elapsed() > IDLE_MAX {
                 return Ok(());
             }
-            self.begin();
+            self.start_due();
             let mut ended = tokio::select! {
                 Some(ended) = self.running.join_next() => Some(ended),
                 () = sleep((busy.elapsed() / 4).clamp(LOOK_BUSY, LOOK)) => continue,
             };
             let mut outcomes = Vec::new();
             while let Some(joined) = ended {
-                let Ok((number, result)) = joined else {
-                    if joined.is_err_and(|it| it.is_panic()) {
-                        error!(name = self.target.row.name, "a delivery panicked");
-                    }
+                // The runtime is shutting down, or the task panicked while loading its entry.
+                let Ok((attempt, result)) = joined else {
                     return Ok(());
                 };
-                outcomes.extend(self.note(number, result).map(|outcome| (number, outcome)));
+                outcomes.extend(self.record(attempt, result));
                 ended = self.running.try_join_next();
             }
             self.acknowledge(outcomes).await?;
@@ -147,107 +171,104 @@ impl Worker {
             entries = self.target.queue.waiting,
             "entries of a removed target are given up"
         );
+        self.reported_error = None;
+        let mut next = 0;
         loop {
-            self.fill().await?;
-            if self.window.is_empty() {
+            let page = self
+                .store
+                .outbox_entries(self.target.id, next, ENTRIES_PER_PAGE)
+                .await?;
+            let Some((last, _)) = page.last() else {
                 return Ok(());
-            }
-            let numbers = std::mem::take(&mut self.window).into_keys();
-            let outcomes = numbers
-                .map(|number| (number, Outcome::Failed("the target was removed".to_owned())))
-                .collect();
-            self.error = None;
+            };
+            next = last + 1;
+            let failed = Outcome::Failed("the target was removed".to_owned());
+            let outcomes = page.iter().map(|(number, _)| (*number, failed.clone())).collect();
             self.acknowledge(outcomes).await?;
             sleep(LOOK_BUSY).await;
         }
     }
 
-    async fn fill(&mut self) -> Result<(), Error> {
-        let room = ENTRIES_PER_PAGE.saturating_sub(self.window.len());
-        if room > 0 {
-            for (number, entry) in self.store.outbox_entries(self.target.id, self.next, room).await? {
-                let slot = Slot {
-                    entry: Arc::new(entry),
-                    is_running: false,
-                    backoff: Backoff::none(),
-                    error: None,
-                };
-                self.window.insert(number, slot);
-                self.next = number + 1;
-            }
+    /// Indexes one more page of the queue if that could help, and returns whether it found entries.
+    async fn scan(&mut self) -> Result<bool, Error> {
+        let (from, space) = self.backlog.scan_position();
+        let has_enough = self.outage_since.is_none() && self.backlog.untried() >= ENTRIES_PER_PAGE;
+        if space == 0 || has_enough {
+            return Ok(false);
         }
-        Ok(())
+        let limit = space.min(ENTRIES_PER_PAGE);
+        let page = self.store.outbox_entries(self.target.id, from, limit).await?;
+        for (number, entry) in &page {
+            self.backlog.add(*number, entry.bucket, &entry.key);
+        }
+        Ok(!page.is_empty())
     }
 
-    /// Begins what is due. A target that fails gets one entry at a time, and those first that have failed least: it may be the
-    /// entry that it does not take.
-    fn begin(&mut self) {
-        let now = Instant::now();
-        let most = match self.backoff.failures {
-            0 => IN_FLIGHT,
-            _ if now < self.backoff.until => return,
-            _ => 1,
-        };
-        let mut keys = BTreeSet::new();
-        let mut due = Vec::new();
-        for (number, slot) in &self.window {
-            if keys.insert((slot.entry.bucket, &slot.entry.key))
-                && !slot.is_running
-                && slot.backoff.until <= now
-            {
-                due.push((slot.backoff.failures.min(self.backoff.failures), *number));
+    fn start_due(&mut self) {
+        let is_outage = self.outage_since.is_some();
+        if self.backoff.failures == 0 {
+            while let Some(attempt) = self.take_retry() {
+                self.start(attempt);
             }
-        }
-        due.sort_unstable();
-        for (_, number) in due.into_iter().take(most.saturating_sub(self.running.len())) {
-            let Some(slot) = self.window.get_mut(&number) else {
-                continue;
-            };
-            slot.is_running = true;
-            let (sender, entry) = (self.sender.clone(), Arc::clone(&slot.entry));
-            self.running.spawn(async move {
-                match sender {
-                    Ok(sender) => (number, sender.deliver(&entry).await),
-                    Err(failure) => (number, Err(failure)),
-                }
-            });
-        }
-    }
-
-    /// Takes in how a try ended, and answers the entry's outcome unless it is tried again.
-    fn note(&mut self, number: u64, result: Result<Outcome, Failure>) -> Option<Outcome> {
-        let slot = self.window.get_mut(&number)?;
-        let outcome = match result {
-            Ok(outcome) => outcome,
-            Err(Failure::Permanent(reason)) => {
-                let Entry { bucket_name, key, .. } = &*slot.entry;
-                warn!(
-                    name = self.target.row.name,
-                    bucket = bucket_name,
-                    ?key,
-                    ?reason,
-                    "a replica is given up"
-                );
-                Outcome::Failed(bounded(format!("{reason} ({bucket_name}/{key})")))
-            }
-            Err(Failure::Temporary(reason)) => {
-                (slot.is_running, slot.error) = (false, Some(bounded(reason)));
-                slot.backoff.fail();
+        } else if self.backoff.until <= Instant::now() && self.running.len() < IN_FLIGHT {
+            let newest = is_outage.then(|| self.backlog.take_newest()).flatten();
+            if let Some(probe) = newest.or_else(|| self.take_retry()) {
+                // The next pause starts now, because a probe with a large object may run for hours.
                 self.backoff.fail();
-                self.metrics.tried(&self.target, None);
-                return None;
+                self.start(probe);
             }
+        }
+        while !is_outage
+            && self.running.len() < IN_FLIGHT
+            && let Some(attempt) = self.backlog.take_oldest()
+        {
+            self.start(attempt);
+        }
+    }
+
+    fn take_retry(&mut self) -> Option<Attempt> {
+        let has_slot = self.running.len() < IN_FLIGHT && self.running_retries < RETRIES_IN_FLIGHT;
+        has_slot.then(|| self.backlog.take_retry()).flatten()
+    }
+
+    fn start(&mut self, attempt: Attempt) {
+        self.running_retries += usize::from(attempt.backoff.failures > 0);
+        let courier = Arc::clone(&self.courier);
+        self.running.spawn(async move {
+            let result = courier.deliver(&attempt).await;
+            (attempt, result)
+        });
+    }
+
+    /// Records how an attempt ended, and returns the outcome to acknowledge unless the entry will be retried.
+    fn record(&mut self, attempt: Attempt, result: Result<Outcome, Failure>) -> Option<(u64, Outcome)> {
+        self.running_retries -= usize::from(attempt.backoff.failures > 0);
+        self.metrics.tried(&self.target, result.as_ref().ok());
+        self.outage_since = match result {
+            Err(Failure::Temporary(_)) => self.outage_since.or_else(|| Some(Instant::now())),
+            _ => None,
         };
-        self.window.remove(&number);
-        self.backoff = Backoff::none();
-        self.metrics.tried(&self.target, Some(&outcome));
-        Some(outcome)
+        match result {
+            Ok(outcome) => {
+                self.backlog.finish(&attempt);
+                self.backoff = Backoff::none();
+                if self.running_retries == 0 && !self.backlog.has_retries() {
+                    self.error = None;
+                }
+                Some((attempt.number, outcome))
+            }
+            Err(failure) => {
+                self.backlog.retry_later(attempt);
+                self.backoff.fail();
+                self.error = Some(bounded(failure.to_string()));
+                None
+            }
+        }
     }
 
     /// Proposes nothing while the same failure goes on.
     async fn acknowledge(&mut self, outcomes: Vec<(u64, Outcome)>) -> Result<(), Error> {
-        let error = self.window.values().find_map(|slot| slot.error.clone());
-        match (&self.error, &error) {
+        match (&self.reported_error, &self.error) {
             (before, now) if before == now && outcomes.is_empty() => return Ok(()),
             (None, Some(reason)) => warn!(
                 name = self.target.row.name,
@@ -257,11 +278,11 @@ impl Worker {
             (Some(_), None) => info!(name = self.target.row.name, "a target works again"),
             _ => {}
         }
-        self.error.clone_from(&error);
+        self.reported_error.clone_from(&self.error);
         let command = OutboxCommand::Acknowledge {
             target: self.target.id,
             outcomes,
-            error,
+            error: self.error.clone(),
         };
         // Giving up here would repeat what was delivered. Acknowledging twice does no harm.
         loop {

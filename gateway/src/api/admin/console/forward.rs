@@ -3,7 +3,7 @@
 use crate::api::admin::error::{AdminError, Result};
 use crate::api::s3::Head;
 use crate::api::s3::percent::{Slash, encode};
-use crate::api::signing::{self, Signer};
+use crate::api::s3_client::signing::{self, Signer};
 use aws_sigv4::http_request::SignableBody;
 use http::Request;
 use http::request::Parts;

@@ -3,7 +3,7 @@
 use crate::api::admin::error::{AdminError, Result};
 use crate::api::s3::limits::PRESIGNED_SECONDS_MAX;
 use crate::api::s3::percent::{Slash, encode};
-use crate::api::signing::{self, Signer};
+use crate::api::s3_client::signing::{self, Signer};
 use reqwest::Url;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;

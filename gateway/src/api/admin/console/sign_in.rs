@@ -11,7 +11,7 @@ use crate::api::s3::call::{Identity, identify};
 use crate::api::s3::io::answer_body::AnswerBody;
 use crate::api::s3::limits::ACCESS_KEY_BYTES_MAX;
 use crate::api::s3::{ErrorCode, Head};
-use crate::api::signing::Signer;
+use crate::api::s3_client::signing::Signer;
 use crate::proxies::Peer;
 use crate::time::UnixMs;
 use http::uri::Authority;
@@ -161,6 +161,7 @@ impl Console {
         Signer {
             access_key: &user.session.access_key,
             secret_key: user.identity.secret(),
+            session_token: None,
             region: &self.shared.region,
             service,
             now: UnixMs(self.shared.clock.wall().0),

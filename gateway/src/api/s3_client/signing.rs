@@ -1,5 +1,6 @@
-//! Signature Version 4 on requests that the gateway makes: to other stores, and for users of the console.
+//! Signature Version 4 for outgoing requests: to S3 stores, to the admin API, and on behalf of console users.
 
+use super::Headers;
 use crate::api::s3::percent::{Slash, encode};
 use crate::time::UnixMs;
 use aws_credential_types::Credentials;
@@ -13,22 +14,37 @@ use std::time::Duration;
 /// A URL or a header is not well formed.
 #[derive(Debug, thiserror::Error)]
 #[error("the request cannot be signed: {0}")]
-pub(crate) struct Unsignable(String);
+pub struct Unsignable(String);
 
 fn unsignable(error: impl std::error::Error) -> Unsignable {
     Unsignable(error.to_string())
 }
 
 /// Signs by S3's rule for paths: encoded once, never normalised.
-pub(crate) struct Signer<'a> {
-    pub(crate) access_key: &'a str,
-    pub(crate) secret_key: &'a str,
-    pub(crate) region: &'a str,
-    pub(crate) service: &'a str,
-    pub(crate) now: UnixMs,
+pub struct Signer<'a> {
+    /// The access key ID.
+    pub access_key: &'a str,
+    /// The secret access key.
+    pub secret_key: &'a str,
+    /// The token of temporary credentials.
+    pub session_token: Option<&'a str>,
+    /// The region in the credential scope.
+    pub region: &'a str,
+    /// The service in the credential scope: `s3`, or `ullage` for the admin API.
+    pub service: &'a str,
+    /// The date of the signature.
+    pub now: UnixMs,
 }
 
 impl Signer<'_> {
+    /// Returns the headers that sign a request with this body and no other signed headers.
+    ///
+    /// # Errors
+    /// If the URL is invalid.
+    pub fn headers_for_body(&self, method: &str, url: &str, body: &[u8]) -> Result<Headers, Unsignable> {
+        self.headers(method, url, std::iter::empty(), SignableBody::Bytes(body))
+    }
+
     /// The headers to add to a request.
     pub(crate) fn headers<'r>(
         &self,
@@ -66,7 +82,8 @@ impl Signer<'_> {
     ) -> Result<SigningInstructions, Unsignable> {
         settings.percent_encoding_mode = PercentEncodingMode::Single;
         settings.uri_path_normalization_mode = UriPathNormalizationMode::Disabled;
-        let identity = Credentials::new(self.access_key, self.secret_key, None, None, "gateway").into();
+        let token = self.session_token.map(str::to_owned);
+        let identity = Credentials::new(self.access_key, self.secret_key, token, None, "ullage").into();
         let parameters = v4::SigningParams::builder()
             .identity(&identity)
             .region(self.region)
@@ -82,8 +99,21 @@ impl Signer<'_> {
     }
 }
 
+/// The ways in which stores canonicalize header values before they verify a signature. All of them collapse runs of spaces, some
+/// also tabs, and MinIO all Unicode white space. The three forms are equal for most requests.
+pub(super) fn canonical_forms(headers: &Headers) -> [Headers; 3] {
+    let rules: [fn(char) -> bool; 3] = [|c| c == ' ', |c| c == ' ' || c == '\t', char::is_whitespace];
+    rules.map(|is_space| {
+        let collapse = |(name, value): &(String, String)| {
+            let words: Vec<&str> = value.split(is_space).filter(|word| !word.is_empty()).collect();
+            (name.clone(), words.join(" "))
+        };
+        headers.iter().map(collapse).collect()
+    })
+}
+
 /// Names and values as the query of a URL, without its `?`.
-pub(crate) fn query<'a>(parameters: impl Iterator<Item = (&'a str, &'a str)>) -> String {
+pub fn query<'a>(parameters: impl Iterator<Item = (&'a str, &'a str)>) -> String {
     let pair = |(name, value)| format!("{}={}", encode(name, Slash::Encode), encode(value, Slash::Encode));
     parameters.map(pair).collect::<Vec<_>>().join("&")
 }
