@@ -3,14 +3,16 @@
 use super::credentials::Credentials;
 use super::doctor::fault::causes;
 use super::http;
-use super::signature::{Signer, set_query};
 use crate::escape;
 use crate::progress::{Measure, Progress};
 use anyhow::{Context, bail, ensure};
 use reqwest::{Method, StatusCode, Url};
 use serde::Serialize;
 use serde_json::Value;
+use std::path::Path;
 use std::time::Duration;
+use ullage_gateway::api::s3_client::signing::{self, Signer};
+use ullage_gateway::api::s3_client::{self, Headers};
 
 /// Service name in signatures of the admin API.
 const SERVICE: &str = "ullage";
@@ -20,6 +22,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const STREAM_PATIENCE: Duration = Duration::from_secs(24 * 3600);
 /// How long a connection may take to be made: less, so that it is known then that nothing was sent.
 const CONNECT_PATIENCE: Duration = Duration::from_secs(30);
+/// The longest S3 response that is buffered: a page of deletion receipts is far shorter.
+const S3_RESPONSE_BYTES_MAX: usize = 64 << 20;
 /// Characters of a foreign answer that an error quotes.
 const QUOTED_MAX: usize = 200;
 /// Pages asked for at most: a bound on a server that never ends.
@@ -73,7 +77,8 @@ pub(super) fn url(endpoint: &str) -> Result<Url, String> {
 #[derive(Clone, Debug)]
 pub struct Client {
     endpoint: Url,
-    signer: Signer,
+    region: String,
+    credentials: Credentials,
     http: reqwest::Client,
 }
 
@@ -92,12 +97,8 @@ impl Client {
         let http = http.build().context("cannot set up HTTP")?;
         Ok(Self {
             endpoint,
-            signer: Signer {
-                service: SERVICE,
-                region: region.to_owned(),
-                credentials,
-                session_token: None,
-            },
+            region: region.to_owned(),
+            credentials,
             http,
         })
     }
@@ -105,7 +106,7 @@ impl Client {
     /// The same client, signing with other keys.
     pub fn signing_with(&self, credentials: Credentials) -> Self {
         let mut other = self.clone();
-        other.signer.credentials = credentials;
+        other.credentials = credentials;
         other
     }
 
@@ -114,9 +115,50 @@ impl Client {
         &self.endpoint
     }
 
-    /// What it signs with.
-    pub(super) fn signer(&self) -> &Signer {
-        &self.signer
+    /// The access key that signs its requests.
+    pub(super) fn access_key(&self) -> &str {
+        &self.credentials.access_key
+    }
+
+    /// Creates an S3 client with the same credentials and region, for the values of `--s3` and `--ca`.
+    ///
+    /// # Errors
+    /// `BadConfiguration` for an invalid flag. The inner error means that TLS cannot be set up.
+    pub(super) fn s3(
+        &self,
+        s3: &str,
+        ca: Option<&Path>,
+        attempts: u32,
+    ) -> anyhow::Result<reqwest::Result<s3_client::Client>> {
+        let endpoint = url(s3).map_err(|error| {
+            crate::BadConfiguration(format!(
+                "--s3 {s3}: {error}; give a URL like https://s3.example.com, or HOST:PORT"
+            ))
+        })?;
+        let http = http::client(&endpoint, ca)?.no_proxy();
+        let config = s3_client::Config {
+            endpoint,
+            region: self.region.clone(),
+            access_key: self.credentials.access_key.clone(),
+            secret_key: self.credentials.secret_key.clone().into(),
+            session_token: None,
+            idle_timeout: PATIENCE,
+            attempts,
+            response_bytes_max: S3_RESPONSE_BYTES_MAX,
+        };
+        Ok(s3_client::Client::new(http, config))
+    }
+
+    fn signature(&self, method: &Method, url: &Url, body: &[u8]) -> anyhow::Result<Headers> {
+        let signer = Signer {
+            access_key: &self.credentials.access_key,
+            secret_key: &self.credentials.secret_key,
+            session_token: None,
+            region: &self.region,
+            service: SERVICE,
+            now: s3_client::system_time(),
+        };
+        Ok(signer.headers_for_body(method.as_str(), url.as_str(), body)?)
     }
 
     /// GET of a route that needs no signature, whatever it answers.
@@ -136,7 +178,7 @@ impl Client {
         let mut url = self.endpoint.clone();
         url.set_path(path);
         let mut request = self.http.get(url.clone()).timeout(STREAM_PATIENCE);
-        for (name, value) in self.signer.headers(&Method::GET, &url, &[])? {
+        for (name, value) in self.signature(&Method::GET, &url, &[])? {
             request = request.header(name, value);
         }
         let answer = request.send().await;
@@ -227,8 +269,10 @@ impl Client {
     ) -> anyhow::Result<Value> {
         let mut url = self.endpoint.clone();
         url.set_path(path);
-        set_query(&mut url, query);
-        let headers = self.signer.headers(&method, &url, &body)?;
+        if !query.is_empty() {
+            url.set_query(Some(&signing::query(query.iter().copied())));
+        }
+        let headers = self.signature(&method, &url, &body)?;
         let mut request = self.http.request(method, url.clone()).body(body);
         for (name, value) in headers {
             request = request.header(name, value);

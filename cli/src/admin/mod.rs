@@ -23,7 +23,6 @@ mod proof;
 mod reserve;
 mod settlement;
 mod show;
-mod signature;
 mod status;
 mod tables;
 mod targets;
@@ -32,7 +31,6 @@ mod upgrade;
 mod vendors;
 mod what_if;
 mod why;
-mod xml;
 
 use crate::text_file;
 use accounts::{AccountCommand, NewKeys};

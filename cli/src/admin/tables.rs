@@ -19,7 +19,7 @@ pub(super) fn table(command: &Command, answer: &Value) -> Table {
         // Tells by itself.
         Command::Doctor(_) | Command::Status | Command::Fat(FatCommand::Proof(_)) => Table::default(),
         Command::Target(_) | Command::Replication(_) => super::targets::table(answer),
-        Command::Backup(_) => Table::facts(answer),
+        Command::Backup(_) => super::backup::table(answer),
         Command::Checkout(_) | Command::Release(_) => super::checkout::summary(answer).1,
         Command::Fat(FatCommand::History { .. }) => Table::rows(
             answer,

@@ -18,14 +18,17 @@ use ullage_integration::s3::{Request, S3, elements};
 use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::{seed, settle};
 
+use crate::other_stores::proxy::Proxy;
+
 const REGION: &str = "eu-central-1";
 const BUCKET: &str = "backups";
 /// With a character that signatures encode.
 const PREFIX: &str = "env=prod/ullage";
-/// Objects that lie in the metadata, and their length: more than one part together.
-const OBJECTS: (usize, u64) = (5200, 4096);
-/// Bytes of a backup after which its first part, of 16 MiB, is complete.
-const FIRST_PART: usize = 17 << 20;
+/// Objects that lie in the metadata, and their length: three parts together.
+const OBJECTS: (usize, u64) = (2700, 4096);
+/// Bytes of a backup after which its first part is complete.
+const FIRST_PART: usize = 6 << 20;
+const PART_SIZE: &str = "5MiB";
 /// How long a backup may take.
 const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -61,6 +64,7 @@ impl Stores {
         command.args(["admin", "--json", "--endpoint", &admin.to_string(), "--data"]);
         command.arg(self.source.data());
         command.args(["backup", &format!("s3://{BUCKET}/{PREFIX}"), "--keep", "2"]);
+        command.args(["--part-size", PART_SIZE]);
         command.envs([
             ("AWS_ENDPOINT_URL", format!("http://{s3}")),
             ("AWS_REGION", REGION.to_owned()),
@@ -226,7 +230,7 @@ async fn a_backup_goes_to_another_store_whole_or_not_at_all() -> anyhow::Result<
     assert_eq!(made["deleted"].as_array().map(Vec::len), Some(2), "{made}");
     let stored = stores.s3.get(BUCKET, key).await?.expect(200)?;
     ensure!(
-        stored.etag().trim_matches('"').ends_with("-2"),
+        stored.etag().trim_matches('"').ends_with("-3"),
         "{}",
         stored.etag()
     );
@@ -235,5 +239,17 @@ async fn a_backup_goes_to_another_store_whole_or_not_at_all() -> anyhow::Result<
     verify.args(["admin", "backup", "verify"]).arg(&file);
     let verified = output_within(&mut verify, PATIENCE)?;
     ensure!(verified.status.success(), "{verified:?}");
+
+    // The rules of Amazon S3 with Object Lock, of R2 and of Google Cloud Storage.
+    let strict = Proxy::strict(s3).await?;
+    stores
+        .s3
+        .put(BUCKET, &older(cluster, 2020), Body::Bytes(b"old"))
+        .await?;
+    let output = stores
+        .backup((admin, strict.address), async |_| std::future::pending().await)
+        .await?;
+    ensure!(output.status.success(), "{output:?}");
+    assert_eq!(stores.s3.get(BUCKET, &older(cluster, 2020)).await?.status(), 404);
     Ok(())
 }

@@ -27,6 +27,7 @@ mod full_store;
 mod keygen;
 mod many_chunks;
 mod memory;
+mod other_stores;
 mod package;
 mod placement;
 mod put_get;

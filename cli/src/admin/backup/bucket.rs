@@ -1,50 +1,55 @@
-//! A backup as an object of another S3 store, in parts if it is long. It is there when all of it is.
+//! Writes a backup to another S3 store, as a multipart upload if it is longer than one part. The object appears only when it is
+//! complete.
+//!
+//! All parts but the last have exactly the same size, because Cloudflare R2 rejects other uploads. The length of a backup is not
+//! known in advance, so the part size sets both the memory use and the largest backup.
 
 use super::name::Name;
+use super::prune::{Backups, Pruned};
 use crate::BadConfiguration;
-use crate::admin::credentials::{Credentials, variable};
+use crate::admin::credentials::variable;
 use crate::admin::http;
-use crate::admin::signature::{Signer, set_key, set_query};
-use crate::admin::xml::{element, elements};
-use anyhow::{Context, bail, ensure};
-use reqwest::{Method, Response, StatusCode, Url};
+use anyhow::{Context, ensure};
+use reqwest::{Method, Url};
 use std::time::Duration;
+use ullage_gateway::api::s3_client::{Client, Config, Payload, Request, Upload, UploadedPart};
+use ullage_model::limits::{PART_BYTES_MAX, PART_BYTES_MIN, PARTS_PER_UPLOAD};
+use ullage_model::units::{in_words, parse_bytes};
 
-/// Bytes of a part at first; later ones are longer, because there may be 10,000.
-const PART_BYTES: usize = 16 * 1024 * 1024;
-/// After so many parts each next one may be longer by [`PART_BYTES`].
-const PARTS_OF_A_SIZE: usize = 1000;
-/// How long one request may take.
-const PATIENCE: Duration = Duration::from_secs(300);
-/// How often a request is tried that the store does not answer.
-const TRIES: u32 = 4;
-/// Answers are documents, shorter than this.
-const ANSWER_BYTES_MAX: usize = 8 * 1024 * 1024;
+const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
+const ATTEMPTS: u32 = 4;
+/// Enough for a page of a listing.
+const RESPONSE_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Another store, and where in it.
-pub(super) struct Bucket {
-    signer: Signer,
-    http: reqwest::Client,
-    /// Of the bucket.
-    url: Url,
-    name: String,
-    /// What keys begin with: empty, or with a slash at its end.
-    prefix: String,
-    object: Option<Object>,
+/// Parses the value of `--part-size`.
+pub(super) fn parse_part_size(text: &str) -> Result<usize, String> {
+    let bytes = parse_bytes(text)?;
+    if !(PART_BYTES_MIN..=PART_BYTES_MAX).contains(&bytes) {
+        return Err("S3 accepts parts from 5MiB to 5GiB".to_owned());
+    }
+    usize::try_from(bytes).map_err(|error| error.to_string())
 }
 
-struct Object {
+/// A backup that is being written to a bucket.
+pub(super) struct Bucket {
+    client: Client,
+    bucket: String,
+    /// Empty, or ends with a slash.
+    prefix: String,
     name: Name,
-    upload: Option<String>,
-    etags: Vec<String>,
-    part: Vec<u8>,
-    /// Bytes of all parts.
+    part_bytes: usize,
+    /// Created with the first part.
+    upload: Option<Upload>,
+    uploaded: Vec<UploadedPart>,
+    /// The next part; never longer than `part_bytes`.
+    buffer: Vec<u8>,
+    /// The length of the backup so far.
     bytes: u64,
 }
 
 impl Bucket {
-    /// The bucket that `target` names, if it names one.
-    pub(super) fn named(target: &str) -> anyhow::Result<Option<Self>> {
+    /// Prepares the backup `backup` in the bucket that `target` names, if it names one.
+    pub(super) fn named(target: &str, backup: &Name, part_bytes: usize) -> anyhow::Result<Option<Self>> {
         let Some(place) = target.strip_prefix("s3://") else {
             return Ok(None);
         };
@@ -63,258 +68,148 @@ impl Bucket {
         let region = region.unwrap_or_else(|| "us-east-1".to_owned());
         let endpoint = variable("AWS_ENDPOINT_URL_S3").or_else(|| variable("AWS_ENDPOINT_URL"));
         let endpoint = endpoint.unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
-        let mut url =
+        let url =
             Url::parse(&endpoint).map_err(|error| wrong(format!("AWS_ENDPOINT_URL {endpoint}: {error}")))?;
-        match url.path_segments_mut() {
-            Ok(mut path) => path.pop_if_empty().push(name),
-            Err(()) => return Err(wrong(format!("AWS_ENDPOINT_URL {endpoint} is no address"))),
-        };
-        let http = http::client(&url, None)?.timeout(PATIENCE);
+        if !matches!(url.scheme(), "http" | "https") {
+            return Err(wrong(format!(
+                "AWS_ENDPOINT_URL {endpoint} must start with http:// or https://"
+            )));
+        }
+        let http = http::client(&url, None)?;
         let prefix = prefix.trim_end_matches('/');
         if prefix.split('/').any(|part| matches!(part, "." | "..")) {
             return Err(wrong(format!(
                 "{target}: no part of the prefix can be . or .., which URLs leave out"
             )));
         }
+        let config = Config {
+            endpoint: url,
+            region,
+            access_key,
+            secret_key: secret_key.into(),
+            session_token: variable("AWS_SESSION_TOKEN"),
+            idle_timeout: IDLE_TIMEOUT,
+            attempts: ATTEMPTS,
+            response_bytes_max: RESPONSE_BYTES_MAX,
+        };
         Ok(Some(Self {
-            signer: Signer {
-                service: "s3",
-                region,
-                credentials: Credentials {
-                    access_key,
-                    secret_key,
-                },
-                session_token: variable("AWS_SESSION_TOKEN"),
-            },
-            http: http.build().context("cannot set up HTTP")?,
-            url,
-            name: name.to_owned(),
+            client: Client::new(http, config).context("cannot set up HTTP")?,
+            bucket: name.to_owned(),
             prefix: if prefix.is_empty() {
                 String::new()
             } else {
                 format!("{prefix}/")
             },
-            object: None,
+            name: backup.clone(),
+            part_bytes,
+            upload: None,
+            uploaded: Vec::new(),
+            buffer: Vec::new(),
+            bytes: 0,
         }))
     }
 
-    /// Begins an object.
-    pub(super) fn begin(self, name: &Name) -> Self {
-        let object = Object {
-            name: name.clone(),
-            upload: None,
-            etags: Vec::new(),
-            part: Vec::new(),
-            bytes: 0,
-        };
-        Self {
-            object: Some(object),
-            ..self
-        }
+    fn key(&self) -> String {
+        format!("{}{}", self.prefix, self.name.whole)
     }
 
-    fn key(&self, name: &str) -> String {
-        format!("{}{name}", self.prefix)
+    fn write_failure(&self) -> String {
+        let endpoint = &self.client.config().endpoint;
+        format!("cannot write the backup to s3://{} at {endpoint}", self.bucket)
     }
 
-    fn object(&mut self) -> anyhow::Result<&mut Object> {
-        self.object.as_mut().context("no object was begun")
-    }
-
-    pub(super) async fn write(&mut self, bytes: &[u8]) -> anyhow::Result<()> {
-        let object = self.object()?;
-        object.part.extend_from_slice(bytes);
-        object.bytes += bytes.len() as u64;
-        let most = PART_BYTES * (1 + object.etags.len() / PARTS_OF_A_SIZE);
-        if object.part.len() >= most {
-            self.send_part().await?;
+    pub(super) async fn write(&mut self, mut bytes: &[u8]) -> anyhow::Result<()> {
+        self.bytes += bytes.len() as u64;
+        while !bytes.is_empty() {
+            // A full part is sent only when more follows, so the last part is never empty.
+            if self.buffer.len() == self.part_bytes {
+                self.send_part().await.with_context(|| self.write_failure())?;
+            }
+            let space = self.part_bytes - self.buffer.len();
+            self.buffer.reserve_exact(space);
+            let (now, later) = bytes.split_at(bytes.len().min(space));
+            self.buffer.extend_from_slice(now);
+            bytes = later;
         }
         Ok(())
     }
 
     async fn send_part(&mut self) -> anyhow::Result<()> {
-        let object = self.object()?;
-        let key_name = object.name.whole.clone();
-        let (upload, number) = (object.upload.clone(), object.etags.len() + 1);
-        let part = std::mem::take(&mut object.part);
-        let key = self.key(&key_name);
-        let upload = match upload {
+        let number = self.uploaded.len() + 1;
+        ensure!(
+            number <= PARTS_PER_UPLOAD as usize,
+            "it needs more than {PARTS_PER_UPLOAD} parts of {}; raise --part-size",
+            in_words(self.part_bytes as u64)
+        );
+        let upload = match self.upload.take() {
             Some(upload) => upload,
             None => {
-                let begun = self
-                    .ask(Method::POST, Some(&key), &[("uploads", "")], &[])
-                    .await?;
-                let upload = element(&text(begun).await?, "UploadId").context("the store began no upload")?;
-                self.object()?.upload = Some(upload.clone());
-                upload
+                self.client
+                    .create_upload(&self.bucket, &self.key(), Vec::new())
+                    .await?
             }
         };
-        let number = number.to_string();
-        let query = [("partNumber", number.as_str()), ("uploadId", upload.as_str())];
-        let stored = self.ask(Method::PUT, Some(&key), &query, &part).await?;
-        let etag = stored.headers().get("etag").and_then(|etag| etag.to_str().ok());
-        let etag = etag
-            .context("the store answers a part without its ETag")?
-            .to_owned();
-        self.object()?.etags.push(etag);
+        let upload = self.upload.insert(upload);
+        let payload = Payload::of(std::mem::take(&mut self.buffer));
+        let part = self.client.upload_part(upload, number, payload, None).await?;
+        self.uploaded.push(part);
         Ok(())
     }
 
     pub(super) async fn complete(&mut self) -> anyhow::Result<String> {
-        let object = self.object()?;
-        let name = object.name.whole.clone();
-        let key = self.key(&name);
-        if self.object()?.upload.is_none() {
-            let whole = std::mem::take(&mut self.object()?.part);
-            self.ask(Method::PUT, Some(&key), &[], &whole).await?;
-        } else {
-            if !self.object()?.part.is_empty() {
-                self.send_part().await?;
-            }
-            // If only the answer was lost, a store that forgets finished uploads refuses when it is asked again.
-            if let Err(error) = self.join_parts(&key).await
-                && !self.is_there(&key).await
-            {
-                return Err(error);
-            }
-        }
-        Ok(format!("s3://{}/{key}", self.name))
+        self.send_rest().await.with_context(|| self.write_failure())?;
+        Ok(format!("s3://{}/{}", self.bucket, self.key()))
     }
 
-    async fn join_parts(&mut self, key: &str) -> anyhow::Result<()> {
-        let object = self.object()?;
-        let mut parts = String::from("<CompleteMultipartUpload>");
-        for (number, etag) in (1..).zip(&object.etags) {
-            let etag = etag.replace('"', "&quot;");
-            parts.push_str(&format!(
-                "<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>"
-            ));
+    async fn send_rest(&mut self) -> anyhow::Result<()> {
+        if self.upload.is_some() {
+            self.send_part().await?;
         }
-        parts.push_str("</CompleteMultipartUpload>");
-        let upload = object.upload.clone().unwrap_or_default();
-        let query = [("uploadId", upload.as_str())];
-        let completed = self
-            .ask(Method::POST, Some(key), &query, parts.as_bytes())
-            .await?;
-        // What fails late is answered 200 with an error in the document.
-        let answer = text(completed).await?;
-        ensure!(
-            element(&answer, "ETag").is_some(),
-            "the store did not complete the upload: {answer}"
-        );
+        let Some(upload) = &self.upload else {
+            let payload = Payload::of(std::mem::take(&mut self.buffer));
+            let request = Request::new(Method::PUT, &self.bucket, &self.key()).payload(payload);
+            self.client.call(&request).await?.etag()?;
+            return Ok(());
+        };
+        // If only the response was lost, a store that forgets completed uploads rejects the retry.
+        if let Err(error) = self
+            .client
+            .complete_upload(upload, &self.uploaded, Vec::new())
+            .await
+            && !self.is_stored().await
+        {
+            return Err(error.into());
+        }
         Ok(())
     }
 
-    /// Whether the object is there with all its bytes.
-    async fn is_there(&self, key: &str) -> bool {
-        let Ok(found) = self.ask(Method::HEAD, Some(key), &[], &[]).await else {
-            return false;
-        };
-        let length = found.headers().get("content-length");
-        let length = length.and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
-        length.is_some() && length == self.object.as_ref().map(|object| object.bytes)
+    /// Whether the object exists with all its bytes.
+    async fn is_stored(&self) -> bool {
+        let request = Request::new(Method::HEAD, &self.bucket, &self.key());
+        let length = self.bytes.to_string();
+        let found = self.client.call(&request).await;
+        found.is_ok_and(|head| head.header("content-length") == Some(length.as_str()))
     }
 
     pub(super) async fn give_up(&mut self) {
-        let Some(Object {
-            name,
-            upload: Some(upload),
-            ..
-        }) = self.object.take()
-        else {
-            return;
-        };
-        let key = self.key(&name.whole);
-        let query = [("uploadId", upload.as_str())];
-        if let Err(error) = self.ask(Method::DELETE, Some(&key), &query, &[]).await {
+        if let Some(upload) = self.upload.take()
+            && let Err(error) = self.client.abort_upload(&upload).await
+        {
+            let (key, error) = (self.key(), crate::told(&error.into()));
             eprintln!(
-                "what was uploaded of {key} stays in s3://{}: {error:#}",
-                self.name
+                "what was uploaded of {key} stays in s3://{}: {error}",
+                self.bucket
             );
         }
     }
 
-    pub(super) async fn tidy(&self, keep: u32) -> anyhow::Result<Vec<String>> {
-        let Some(object) = &self.object else {
-            return Ok(Vec::new());
+    pub(super) async fn tidy(&self, keep: u32) -> anyhow::Result<Pruned> {
+        let backups = Backups {
+            client: &self.client,
+            bucket: &self.bucket,
+            prefix: &self.prefix,
+            newest: &self.name,
         };
-        let mut names = Vec::new();
-        let mut after = String::new();
-        loop {
-            let mut query = vec![("list-type", "2"), ("prefix", self.prefix.as_str())];
-            if !after.is_empty() {
-                query.push(("start-after", &after));
-            }
-            let page = text(self.ask(Method::GET, None, &query, &[]).await?).await?;
-            let keys = elements(&page, "Key");
-            let below = keys
-                .iter()
-                .filter_map(|key| key.strip_prefix(self.prefix.as_str()));
-            names.extend(below.map(str::to_owned));
-            match keys.into_iter().next_back() {
-                Some(last) if element(&page, "IsTruncated").as_deref() == Some("true") => after = last,
-                _ => break,
-            }
-        }
-        let older = object.name.older(names, keep);
-        for name in &older {
-            self.ask(Method::DELETE, Some(&self.key(name)), &[], &[]).await?;
-        }
-        Ok(older)
+        Ok(backups.prune(keep).await?)
     }
-
-    /// Sends a request, again if the store does not answer or cannot now.
-    async fn ask(
-        &self,
-        method: Method,
-        key: Option<&str>,
-        query: &[(&str, &str)],
-        body: &[u8],
-    ) -> anyhow::Result<Response> {
-        let mut url = self.url.clone();
-        if let Some(key) = key {
-            set_key(&mut url, key);
-        }
-        set_query(&mut url, query);
-        let mut tries = 0;
-        loop {
-            tries += 1;
-            let mut request = self.http.request(method.clone(), url.clone()).body(body.to_vec());
-            for (name, value) in self.signer.headers(&method, &url, body)? {
-                request = request.header(name, value);
-            }
-            let answered = request.send().await;
-            let again = match &answered {
-                Ok(answer) => {
-                    answer.status().is_server_error() || answer.status() == StatusCode::TOO_MANY_REQUESTS
-                }
-                Err(_) => true,
-            };
-            if again && tries < TRIES {
-                tokio::time::sleep(Duration::from_millis(250 << tries)).await;
-                continue;
-            }
-            let answer = answered.with_context(|| format!("cannot reach {}", self.url))?;
-            if answer.status().is_success() {
-                return Ok(answer);
-            }
-            let status = answer.status();
-            let words = text(answer).await.unwrap_or_default();
-            let code = element(&words, "Code").unwrap_or_default();
-            let message = element(&words, "Message").unwrap_or(words);
-            bail!(
-                "s3://{} refuses the backup: {message} ({code}, {status})",
-                self.name
-            );
-        }
-    }
-}
-
-async fn text(mut answer: Response) -> anyhow::Result<String> {
-    let mut bytes = Vec::new();
-    while let Some(piece) = answer.chunk().await? {
-        bytes.extend_from_slice(&piece);
-        ensure!(bytes.len() <= ANSWER_BYTES_MAX, "the store's answer does not end");
-    }
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }

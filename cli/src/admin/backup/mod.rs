@@ -1,29 +1,30 @@
 //! `ullage admin backup`: a backup of the metadata, from the gateway to a file, a directory or a bucket of another store.
 
 mod bucket;
+mod download;
 mod file;
 mod name;
+mod prune;
 
 use super::client::Client;
 use super::interrupt::Interrupts;
-use super::print;
+use super::print::{self, Table};
 use crate::BadConfiguration;
 use crate::progress::{Measure, Progress};
 use anyhow::{Context, anyhow, bail};
 use bucket::Bucket;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
+use download::Download;
 use file::NewFile;
 use name::Name;
+use prune::Pruned;
 use serde_json::{Value, json};
 use std::fs::File;
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 use ullage_metad::backup::{BackupError, Header, Reader, Tail};
 
-/// How long the gateway may say nothing while a backup comes.
-const SILENCE: Duration = Duration::from_secs(60);
 /// A header is no longer than this.
 const HEADER_BYTES_MAX: usize = 64 * 1024;
 
@@ -36,9 +37,12 @@ pub(super) struct Backup {
     #[arg(required = true)]
     target: Option<String>,
     /// When it is complete, delete older backups of the same cluster in that directory or below that prefix, but for the
-    /// newest N, this one among them.
+    /// newest N, this one among them. In a versioned bucket their versions are deleted too, unless they are locked.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     keep: Option<u32>,
+    /// For s3:// targets, the size of each part of the upload. One part is held in memory, and a backup can have 10,000 parts.
+    #[arg(long, value_name = "SIZE", default_value = "96MiB", value_parser = bucket::parse_part_size)]
+    part_size: usize,
     #[command(subcommand)]
     command: Option<BackupCommand>,
 }
@@ -74,10 +78,11 @@ enum Place {
 }
 
 impl Place {
-    async fn open(target: &str, header: &Header) -> anyhow::Result<Self> {
-        Ok(match Bucket::named(target)? {
-            Some(bucket) => Self::Bucket(Box::new(bucket.begin(&Name::of(header)?))),
-            None => Self::File(NewFile::create(Path::new(target), &Name::of(header)?)?),
+    fn open(target: &str, header: &Header, part_bytes: usize) -> anyhow::Result<Self> {
+        let name = Name::of(header)?;
+        Ok(match Bucket::named(target, &name, part_bytes)? {
+            Some(bucket) => Self::Bucket(Box::new(bucket)),
+            None => Self::File(NewFile::create(Path::new(target), &name)?),
         })
     }
 
@@ -103,10 +108,13 @@ impl Place {
         }
     }
 
-    /// Deletes all but the newest `keep` of the same cluster; answers what is gone.
-    async fn tidy(&self, keep: u32) -> anyhow::Result<Vec<String>> {
+    /// Deletes all but the newest `keep` of the same cluster.
+    async fn tidy(&self, keep: u32) -> anyhow::Result<Pruned> {
         match self {
-            Self::File(file) => file.tidy(keep),
+            Self::File(file) => Ok(Pruned {
+                deleted: file.tidy(keep)?,
+                ..Pruned::default()
+            }),
             Self::Bucket(bucket) => bucket.tidy(keep).await,
         }
     }
@@ -121,12 +129,7 @@ pub(super) async fn make(client: &Client, options: &Backup) -> anyhow::Result<Va
         );
         return Err(crate::BadConfiguration(words).into());
     }
-    let mut answer = client.stream("/v1/backup").await?;
-    let mut next = async || -> anyhow::Result<Option<Bytes>> {
-        let piece = tokio::time::timeout(SILENCE, answer.chunk()).await;
-        let piece = piece.context("the gateway sends nothing any more")?;
-        piece.context("the backup broke off")
-    };
+    let mut download = Download::of(client.stream("/v1/backup").await?);
     let mut first = Vec::new();
     let header = loop {
         match Reader::open(&first[..]) {
@@ -134,21 +137,24 @@ pub(super) async fn make(client: &Client, options: &Backup) -> anyhow::Result<Va
             Err(BackupError::Truncated(_) | BackupError::Foreign) if first.len() < HEADER_BYTES_MAX => {}
             Err(error) => return Err(anyhow::Error::from(error).context("what the gateway sends")),
         }
-        let piece = next().await?.context("the backup ended before it began")?;
+        let piece = download
+            .next()
+            .await?
+            .context("the backup ended before it began")?;
         first.extend_from_slice(&piece);
     };
-    let mut place = Place::open(target, &header).await?;
+    let mut place = Place::open(target, &header, options.part_size)?;
     let mut interrupts = Interrupts::listen()?;
     let mut tail = Tail::default();
     let mut progress = Progress::new("Saving", Measure::Bytes(None));
     let written = async {
-        let mut piece = Some(Bytes::from(first));
-        while let Some(bytes) = piece {
+        let write = async |bytes: Bytes| {
             tail.pass(&bytes);
             place.write(bytes).await?;
             progress.at(tail.passed());
-            piece = next().await?;
-        }
+            Ok(())
+        };
+        download.copy_to(first.into(), write).await?;
         tail.finish().context("the backup did not come whole")?;
         place.complete().await
     };
@@ -175,10 +181,13 @@ pub(super) async fn make(client: &Client, options: &Backup) -> anyhow::Result<Va
         }
         let mut answer = described(&name, &header, tail.passed());
         if let Some(keep) = options.keep {
-            let deleted = place.tidy(keep).await;
-            let deleted =
-                deleted.with_context(|| format!("{name} is complete, but older ones are not deleted"))?;
-            answer["deleted"] = json!(deleted);
+            let pruned = place.tidy(keep).await;
+            let pruned =
+                pruned.with_context(|| format!("{name} is complete, but older ones are not deleted"))?;
+            answer["deleted"] = json!(pruned.deleted);
+            if !pruned.retained.is_empty() {
+                answer["retained"] = json!(pruned.retained);
+            }
         }
         Ok(answer)
     };
@@ -219,6 +228,18 @@ fn described(name: &str, header: &Header, bytes: u64) -> Value {
         "release": header.release,
         "time": ullage_gateway::time::UnixMs(header.time_ms).iso8601(),
     })
+}
+
+/// The result as a table, with one row for each retained backup.
+pub(super) fn table(answer: &Value) -> Table {
+    let mut facts = answer.clone();
+    let retained = facts.as_object_mut().and_then(|fields| fields.remove("retained"));
+    let mut table = Table::facts(&facts);
+    for (name, reason) in retained.iter().filter_map(Value::as_object).flatten() {
+        let reason = reason.as_str().unwrap_or_default();
+        table.add_fact("retained", &json!(format!("{name}: {reason}")));
+    }
+    table
 }
 
 /// What people must know beside the answer.

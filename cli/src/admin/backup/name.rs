@@ -25,17 +25,18 @@ impl Name {
         Ok(Self { prefix, whole })
     }
 
+    pub(super) fn is_of_same_cluster(&self, name: &str) -> bool {
+        let time = name.strip_prefix(&self.prefix);
+        let time = time.and_then(|time| time.strip_suffix(FILE_ENDING));
+        time.and_then(UnixMs::parse_amz_date).is_some()
+    }
+
     /// Those of `names` that are backups of the same cluster, but for this one and the newest of the others, `keep` in all.
-    /// This one stays whatever clock the others were named by.
+    /// This one stays whatever clock the others were named by. The result is sorted.
     pub(super) fn older(&self, names: impl IntoIterator<Item = String>, keep: u32) -> Vec<String> {
-        let is_ours = |name: &str| {
-            let time = name.strip_prefix(&self.prefix);
-            let time = time.and_then(|time| time.strip_suffix(FILE_ENDING));
-            time.and_then(UnixMs::parse_amz_date).is_some()
-        };
         let mut ours: Vec<String> = names
             .into_iter()
-            .filter(|name| is_ours(name) && *name != self.whole)
+            .filter(|name| self.is_of_same_cluster(name) && *name != self.whole)
             .collect();
         ours.sort_unstable();
         ours.truncate(ours.len().saturating_sub((keep as usize).saturating_sub(1)));

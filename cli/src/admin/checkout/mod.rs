@@ -75,7 +75,7 @@ impl S3Place {
                 doctor::s3::beside(client.endpoint(), told["s3"].as_str())
             }
         };
-        Store::new(&url, self.ca.as_deref(), client.signer())
+        Store::new(client, &url, self.ca.as_deref())
     }
 }
 

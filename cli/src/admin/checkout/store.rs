@@ -1,41 +1,21 @@
 //! S3 as far as taking an object back needs it: looking at it, fetching it from any byte on, releasing it, and the receipts.
 
 use super::place::Note;
-use crate::BadConfiguration;
-use crate::admin::signature::{Signer, set_key, set_query};
-use crate::admin::xml::element;
-use crate::admin::{client, http};
+use crate::admin::client::Client;
 use anyhow::Context as _;
-use reqwest::header::HeaderMap;
-use reqwest::{Method, Response, StatusCode, Url};
+use reqwest::{Method, StatusCode};
 use serde_json::Value;
 use std::path::Path;
-use std::time::Duration;
+use ullage_gateway::api::s3_client::{self, Error, Request, Response, ServiceError, StreamingResponse};
 
-/// How long the store may say nothing.
-const SILENCE: Duration = Duration::from_secs(60);
-/// How often a short request is tried that the store does not answer …
-const TRIES: u32 = 6;
-/// … and how long is waited before the second time; twice as long before each next one.
-const PAUSE: Duration = Duration::from_millis(250);
+/// Attempts of a request other than the download, which resumes instead.
+const ATTEMPTS: u32 = 6;
 /// The greatest place that a receipt can have.
 const BEHIND_ALL_RECEIPTS: &str = "18446744073709551615";
 
 /// A client of S3 at one place.
-#[derive(Debug)]
 pub(super) struct Store {
-    url: Url,
-    signer: Signer,
-    http: reqwest::Client,
-}
-
-/// What the store refuses, and why.
-#[derive(Debug, thiserror::Error)]
-#[error("{message} ({code}, {status})")]
-pub(super) struct Refused {
-    pub(super) status: StatusCode,
-    pub(super) code: String,
-    message: String,
+    client: s3_client::Client,
 }
 
 /// An object in the store, with an offer to release it.
@@ -56,95 +36,36 @@ pub(super) struct Object<'a> {
 
 impl Store {
     /// A client of `url`, which trusts the authority in the file `ca`, or those that the system does.
-    pub(super) fn new(url: &str, ca: Option<&Path>, signer: &Signer) -> anyhow::Result<Self> {
-        let parsed = client::url(url).map_err(|error| {
-            BadConfiguration(format!(
-                "--s3 {url}: {error}; give a URL like https://s3.example.com, or HOST:PORT"
-            ))
-        })?;
-        let http = http::client(&parsed, ca)?
-            .connect_timeout(SILENCE)
-            .read_timeout(SILENCE)
-            .no_proxy();
-        Ok(Self {
-            url: parsed,
-            signer: Signer {
-                service: "s3",
-                ..signer.clone()
-            },
-            http: http.build().context("cannot set up HTTP")?,
-        })
+    pub(super) fn new(admin: &Client, url: &str, ca: Option<&Path>) -> anyhow::Result<Self> {
+        let client = admin.s3(url, ca, ATTEMPTS)?.context("cannot set up HTTP")?;
+        Ok(Self { client })
     }
 
-    async fn send(
-        &self,
-        method: Method,
-        object: Object<'_>,
-        query: &[(&str, &str)],
-        headers: &[(&'static str, &str)],
-    ) -> anyhow::Result<Response> {
-        let mut url = self.url.clone();
-        set_key(&mut url, &[object.bucket, object.key].join("/"));
-        let version = object.version.map(|version| ("versionId", version));
-        let query: Vec<(&str, &str)> = query.iter().copied().chain(version).collect();
-        set_query(&mut url, &query);
-        let mut request = self.http.request(method.clone(), url.clone());
-        for (name, value) in self.signer.headers_with(&method, &url, headers, &[])? {
-            request = request.header(name, value);
-        }
-        for (name, value) in headers {
-            request = request.header(*name, *value);
-        }
-        let answer = request.send().await;
-        let answer = answer.with_context(|| format!("cannot reach the store at {}", self.url))?;
-        if answer.status().is_success() {
-            return Ok(answer);
-        }
-        let status = answer.status();
-        let text = answer.text().await.unwrap_or_default();
-        Err(refused(status, &text).into())
+    async fn call(&self, request: Request) -> anyhow::Result<Response> {
+        self.client
+            .call(&request)
+            .await
+            .map_err(|error| self.explained(error))
     }
 
-    /// As [`Store::send`], again and again if the store does not answer or cannot now, and reads the answer.
-    async fn ask(
-        &self,
-        method: Method,
-        object: Object<'_>,
-        query: &[(&str, &str)],
-        headers: &[(&'static str, &str)],
-    ) -> anyhow::Result<(HeaderMap, String)> {
-        let mut tries = 0;
-        loop {
-            let answered = async {
-                let answer = self.send(method.clone(), object, query, headers).await?;
-                let head = answer.headers().clone();
-                let text = answer.text().await.context("the answer broke off")?;
-                // What takes long is answered with 200 before it is known what comes of it.
-                match element(&text, "Code").filter(|_| text.contains("<Error>")) {
-                    Some(_) => Err(refused(StatusCode::OK, &text).into()),
-                    None => Ok((head, text)),
-                }
-            };
-            let answered: anyhow::Result<(HeaderMap, String)> = answered.await;
-            tries += 1;
-            match answered {
-                Err(error) if tries < TRIES && may_try_again(&error) => {
-                    tokio::time::sleep(PAUSE * 2_u32.pow(tries)).await;
-                }
-                answered => return answered,
+    fn explained(&self, error: Error) -> anyhow::Error {
+        match error {
+            Error::Service(error) if error.code.is_empty() => Error::Service(from_status(error)).into(),
+            Error::Transport(_) | Error::Stalled(_) => {
+                let endpoint = &self.client.config().endpoint;
+                anyhow::Error::from(error).context(format!("cannot reach the store at {endpoint}"))
             }
+            error => error.into(),
         }
     }
 
     /// Looks at an object and has its release offered.
     pub(super) async fn offer(&self, object: Object<'_>) -> anyhow::Result<Offered> {
-        let wishes = [("x-ullage-release", "offer"), ("x-amz-checksum-mode", "ENABLED")];
-        let (head, _) = self.ask(Method::HEAD, object, &[], &wishes).await?;
-        let field = |name: &str| {
-            head.get(name)
-                .and_then(|value| value.to_str().ok())
-                .map(str::to_owned)
-        };
+        let request = object.request(Method::HEAD).header("x-ullage-release", "offer");
+        let head = self
+            .call(request.header("x-amz-checksum-mode", "ENABLED"))
+            .await?;
+        let field = |name: &str| head.header(name).map(str::to_owned);
         let needed = |name: &str| {
             field(name).with_context(|| {
                 format!("the store does not tell {name}: is it an Ullage that can release objects?")
@@ -170,21 +91,25 @@ impl Store {
     }
 
     /// The object's bytes from `first` on, if it is still the same.
-    pub(super) async fn fetch(&self, note: &Note, first: u64) -> anyhow::Result<Response> {
-        let range = format!("bytes={first}-");
-        let headers = [("if-match", note.etag.as_str()), ("range", range.as_str())];
-        self.send(Method::GET, Object::of(note), &[], &headers).await
+    pub(super) async fn fetch(&self, note: &Note, first: u64) -> anyhow::Result<StreamingResponse> {
+        let request = Object::of(note)
+            .request(Method::GET)
+            .header("if-match", &note.etag)
+            .header("range", &format!("bytes={first}-"));
+        self.client
+            .stream(&request)
+            .await
+            .map_err(|error| self.explained(error))
     }
 
     /// Releases the object.
     pub(super) async fn release(&self, note: &Note, digest: &str) -> anyhow::Result<()> {
-        let headers = [
-            ("x-ullage-release-token", note.token.as_str()),
-            ("x-ullage-release-digest", digest),
-        ];
-        let query = [("ullage-release", "")];
-        self.ask(Method::POST, Object::of(note), &query, &headers).await?;
-        Ok(())
+        let request = Object::of(note)
+            .request(Method::POST)
+            .query("ullage-release", "")
+            .header("x-ullage-release-token", &note.token)
+            .header("x-ullage-release-digest", digest);
+        self.call(request).await.map(drop)
     }
 
     /// How far a release is, without its receipts: no vendor is asked again. Nothing if there was no such release.
@@ -218,15 +143,11 @@ impl Store {
         (bucket, key, id): (&str, &str, &str),
         after: Option<&str>,
     ) -> anyhow::Result<Option<Value>> {
-        let object = Object {
-            bucket,
-            key,
-            version: None,
-        };
-        let mut query = vec![("ullage-release", id)];
-        query.extend(after.map(|after| ("after", after)));
-        match self.ask(Method::GET, object, &query, &[]).await {
-            Ok((_, text)) => serde_json::from_str(&text).context("the receipts are no JSON document"),
+        let request = Request::new(Method::GET, bucket, key).query("ullage-release", id);
+        match self.call(request.optional_query("after", after)).await {
+            Ok(response) => {
+                serde_json::from_slice(response.body()).context("the receipts are no JSON document")
+            }
             Err(error) if is(&error, "NoSuchKey") => Ok(None),
             Err(error) => Err(error),
         }
@@ -241,6 +162,10 @@ impl<'a> Object<'a> {
             key: &note.key,
             version: note.version.as_deref(),
         }
+    }
+
+    fn request(self, method: Method) -> Request {
+        Request::new(method, self.bucket, self.key).optional_query("versionId", self.version)
     }
 }
 
@@ -261,55 +186,38 @@ fn joined(before: Value, mut page: Value) -> Value {
     page
 }
 
-fn refused(status: StatusCode, text: &str) -> Refused {
-    let code = element(text, "Code").unwrap_or_else(|| match status {
-        // A HEAD is answered without a document.
-        StatusCode::NOT_FOUND => "NoSuchKey".to_owned(),
-        StatusCode::FORBIDDEN => "AccessDenied".to_owned(),
-        StatusCode::BAD_REQUEST => "BadRequest".to_owned(),
-        _ => String::new(),
-    });
-    let message = element(text, "Message").unwrap_or_else(|| match status {
-        StatusCode::NOT_FOUND => "there is no such object: check the name and --version".to_owned(),
-        StatusCode::FORBIDDEN => {
+/// Supplies the code and message of an error response without a body, as to HEAD.
+fn from_status(error: ServiceError) -> ServiceError {
+    let (code, message) = match error.status {
+        StatusCode::NOT_FOUND => (
+            "NoSuchKey",
+            "there is no such object: check the name and --version",
+        ),
+        StatusCode::FORBIDDEN => (
+            "AccessDenied",
             "these keys are refused, or may not both read and delete the object (GetObject and DeleteObject, or \
-             GetObjectVersion and DeleteObjectVersion where old versions are kept)"
-                .to_owned()
-        }
-        StatusCode::BAD_REQUEST => {
+             GetObjectVersion and DeleteObjectVersion where old versions are kept)",
+        ),
+        StatusCode::BAD_REQUEST => (
+            "BadRequest",
             "the store refuses: check --version and --region. An object with a customer's key (SSE-C) needs an S3 client \
-             that sends the key"
-                .to_owned()
-        }
-        _ => "the store refuses".to_owned(),
-    });
-    Refused {
-        status,
-        code,
-        message,
+             that sends the key",
+        ),
+        _ => return error,
+    };
+    ServiceError {
+        status: error.status,
+        code: code.to_owned(),
+        message: message.to_owned(),
     }
 }
 
 /// Whether the store refused with this code.
 pub(super) fn is(error: &anyhow::Error, code: &str) -> bool {
-    error
-        .downcast_ref::<Refused>()
-        .is_some_and(|refused| refused.code == code)
+    error.downcast_ref::<Error>().and_then(Error::code) == Some(code)
 }
 
 /// Whether it may be another answer next time.
 pub(super) fn may_try_again(error: &anyhow::Error) -> bool {
-    match error.downcast_ref::<Refused>() {
-        Some(refused) => {
-            refused.status.is_server_error() && refused.status != StatusCode::NOT_IMPLEMENTED
-                || [
-                    "InternalError",
-                    "SlowDown",
-                    "ServiceUnavailable",
-                    "OperationAborted",
-                ]
-                .contains(&refused.code.as_str())
-        }
-        None => error.chain().any(|cause| cause.is::<reqwest::Error>()),
-    }
+    error.downcast_ref::<Error>().is_some_and(Error::is_transient)
 }

@@ -90,7 +90,7 @@ async fn examine(client: &Client, options: &Doctor, report: &mut Report) -> anyh
         Some(given) => given.clone(),
         None => s3::beside(client.endpoint(), seen.s3.as_deref()),
     };
-    match S3::new(&url, options.ca.as_deref(), client.signer())? {
+    match S3::new(client, &url, options.ca.as_deref())? {
         Ok(s3) => trial::run(client, &s3, &seen, report).await,
         Err(fault) => report.wrong(&fault),
     }

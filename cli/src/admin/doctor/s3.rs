@@ -1,28 +1,18 @@
-//! S3 as far as a trial needs it: PUT, GET and DELETE, signed, under TLS or not.
+//! Finds the store's S3 endpoint, and turns the errors of S3 requests into findings with a remedy.
 
 use super::fault::Fault;
-use crate::BadConfiguration;
-use crate::admin::signature::Signer;
-use crate::admin::xml::element;
-use crate::admin::{client, http};
-use reqwest::{Method, Response, StatusCode, Url};
+use crate::admin::client::Client;
+use reqwest::{StatusCode, Url};
 use std::net::IpAddr;
 use std::path::Path;
-use std::time::Duration;
+use ullage_gateway::api::s3_client::{self, Error, Request, ServiceError, StreamingResponse};
 
-/// How long one request may take, body included.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// Bytes of a refusal that are looked at.
-const REFUSAL_BYTES_MAX: usize = 64 << 10;
 /// S3's port if nobody says another: the gateway's own default.
 const DEFAULT_PORT: u16 = 9000;
 
 /// A client of S3 at one place.
-#[derive(Debug)]
 pub(super) struct S3 {
-    url: Url,
-    signer: Signer,
-    http: reqwest::Client,
+    client: s3_client::Client,
 }
 
 /// Where S3 is, seen from here: `told` is what the gateway says whose admin API is at `endpoint`.
@@ -48,89 +38,49 @@ pub(in crate::admin) fn beside(endpoint: &Url, told: Option<&str>) -> String {
 
 impl S3 {
     /// A client of `url`, which trusts the authority in the file `ca`, or those that the system does.
-    pub(super) fn new(url: &str, ca: Option<&Path>, signer: &Signer) -> anyhow::Result<Result<Self, Fault>> {
-        let parsed = client::url(url).map_err(|error| {
-            BadConfiguration(format!(
-                "--s3 {url}: {error}; give a URL like https://s3.example.com, or HOST:PORT"
-            ))
-        })?;
-        let http = http::client(&parsed, ca)?.timeout(PATIENCE).no_proxy();
-        let http = match http.build() {
-            Ok(http) => http,
-            Err(error) => {
-                let what = format!("TLS cannot be set up here: {}", crate::told(&error.into()));
-                let remedy = "give the authority that made S3's certificate with --ca FILE, or install the system's \
-                              (the package ca-certificates)";
-                return Ok(Err(Fault::new(what, remedy)));
-            }
-        };
-        Ok(Ok(Self {
-            url: parsed,
-            signer: Signer {
-                service: "s3",
-                ..signer.clone()
-            },
-            http,
+    pub(super) fn new(admin: &Client, url: &str, ca: Option<&Path>) -> anyhow::Result<Result<Self, Fault>> {
+        // A retry would hide the fault that the operator is looking for.
+        let client = admin.s3(url, ca, 1)?;
+        Ok(client.map(|client| Self { client }).map_err(|error| {
+            let what = format!("TLS cannot be set up here: {}", crate::told(&error.into()));
+            let remedy = "give the authority that made S3's certificate with --ca FILE, or install the system's \
+                          (the package ca-certificates)";
+            Fault::new(what, remedy)
         }))
     }
 
     /// Where it is.
     pub(super) fn place(&self) -> &str {
-        self.url.as_str().trim_end_matches('/')
+        self.client.config().endpoint.as_str().trim_end_matches('/')
     }
 
-    /// Sends a request for `path`, which begins with `/` and has only letters, digits, `/` and `-`. Any answer that is no
-    /// success is a fault.
-    pub(super) async fn send(
-        &self,
-        doing: &str,
-        method: Method,
-        path: &str,
-        body: &[u8],
-    ) -> Result<Response, Refusal> {
-        let mut url = self.url.clone();
-        url.set_path(path);
-        let headers = self
-            .signer
-            .headers(&method, &url, body)
-            .map_err(|error| Refusal {
-                status: None,
-                fault: Fault::new(crate::told(&error), "give other keys"),
-            })?;
-        let mut request = self.http.request(method, url).body(body.to_vec());
-        for (name, value) in headers {
-            request = request.header(name, value);
-        }
-        let answer = match request.send().await {
-            Ok(answer) if answer.status().is_success() => return Ok(answer),
-            Ok(answer) => answer,
-            Err(error) => {
-                let fault = self.unanswered(doing, &error);
-                return Err(Refusal { status: None, fault });
-            }
-        };
-        let status = answer.status();
-        let text = beginning(answer).await;
-        let field = |name| element(&text, name).unwrap_or_default();
-        let (code, message) = (field("Code"), field("Message"));
-        let fault = if code.is_empty() {
-            let what = format!("{doing}: {} answers {status}, and not as S3 does", self.place());
-            Fault::new(
-                what,
-                "see that S3 is there and not something else, and name it with --s3 URL",
-            )
-        } else {
-            Fault::refused(doing, &code, &message, &self.signer.credentials.access_key)
-        };
-        Err(Refusal {
-            status: Some(status),
-            fault,
+    /// Sends a request. `doing` describes it in the fault that any error becomes.
+    pub(super) async fn send(&self, doing: &str, request: Request) -> Result<StreamingResponse, Refusal> {
+        self.client.stream(&request).await.map_err(|error| Refusal {
+            status: error.status(),
+            fault: self.fault(doing, &error),
         })
     }
 
-    /// No answer came, or it broke off.
-    pub(super) fn unanswered(&self, doing: &str, error: &reqwest::Error) -> Fault {
-        Fault::unanswered(doing, &self.url, "--s3", error)
+    pub(super) fn fault(&self, doing: &str, error: &Error) -> Fault {
+        let (config, place) = (self.client.config(), self.place());
+        let not_s3 = "see that S3 is there and not something else, and name it with --s3 URL";
+        match error {
+            Error::Transport(error) => Fault::unanswered(doing, &config.endpoint, "--s3", error),
+            Error::Stalled(_) => Fault::new(
+                format!("{doing}: no answer from {place}: {error}"),
+                "check that the gateway is running and reachable from here, or give another endpoint with --s3",
+            ),
+            Error::Service(ServiceError { status, code, .. }) if code.is_empty() => Fault::new(
+                format!("{doing}: {place} answers {status}, and not as S3 does"),
+                not_s3,
+            ),
+            Error::Service(ServiceError { code, message, .. }) => {
+                Fault::refused(doing, code, message, &config.access_key)
+            }
+            Error::InvalidRequest(_) => Fault::new(format!("{doing}: {error}"), "give other keys"),
+            Error::InvalidResponse(_) => Fault::new(format!("{doing}: {error}"), not_s3),
+        }
     }
 }
 
@@ -140,18 +90,6 @@ pub(super) struct Refusal {
     /// `None` if no answer came.
     pub(super) status: Option<StatusCode>,
     pub(super) fault: Fault,
-}
-
-async fn beginning(mut answer: Response) -> String {
-    let mut bytes = Vec::new();
-    // What breaks off is judged by what came.
-    while let Ok(Some(more)) = answer.chunk().await {
-        bytes.extend_from_slice(&more);
-        if bytes.len() > REFUSAL_BYTES_MAX {
-            break;
-        }
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
 }
 
 #[cfg(test)]

@@ -40,7 +40,7 @@ pub(super) async fn look(client: &Client, report: &mut Report) -> anyhow::Result
         *answer = match client.get(path, &[]).await {
             Ok(answer) => answer,
             Err(error) => {
-                let access_key = &client.signer().credentials.access_key;
+                let access_key = client.access_key();
                 let fault = match error.downcast_ref::<Refused>() {
                     Some(Refused { code, message, .. }) => {
                         Fault::refused("ask the store", code, message, access_key)

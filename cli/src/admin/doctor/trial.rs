@@ -8,10 +8,12 @@ use super::store::Seen;
 use crate::admin::client::Client;
 use crate::admin::interrupt::Interrupts;
 use anyhow::{Context, bail};
+use bytes::Bytes;
 use rand::TryRngCore;
 use rand::rngs::OsRng;
 use reqwest::{Method, StatusCode};
 use std::time::{Duration, Instant};
+use ullage_gateway::api::s3_client::{Payload, Request};
 
 /// Buckets of trials are named so, and 16 hexadecimal digits.
 const PREFIX: &str = "ullage-doctor-";
@@ -73,7 +75,7 @@ pub(super) async fn run(client: &Client, s3: &S3, seen: &Seen, report: &mut Repo
 /// Answers whether the bucket was made.
 async fn try_objects(s3: &S3, bucket: &str, seen: &Seen, report: &mut Report) -> anyhow::Result<bool> {
     let made = s3
-        .send("make a bucket", Method::PUT, &format!("/{bucket}"), &[])
+        .send("make a bucket", Request::new(Method::PUT, bucket, ""))
         .await;
     if let Err(refusal) = made {
         return report.wrong(&refusal.fault).map(|()| false);
@@ -82,7 +84,7 @@ async fn try_objects(s3: &S3, bucket: &str, seen: &Seen, report: &mut Report) ->
     let large = (LARGE, 2 * seen.chunk_bytes + SMALL.1);
     for (name, length) in [SMALL, large] {
         let began = Instant::now();
-        if let Err(fault) = try_object(s3, &format!("/{bucket}/{name}"), length).await? {
+        if let Err(fault) = try_object(s3, bucket, name, length).await? {
             // The other would only say the same again.
             return report.wrong(&fault).map(|()| true);
         }
@@ -94,20 +96,23 @@ async fn try_objects(s3: &S3, bucket: &str, seen: &Seen, report: &mut Report) ->
     Ok(true)
 }
 
-async fn try_object(s3: &S3, path: &str, length: u64) -> anyhow::Result<Result<(), Fault>> {
+async fn try_object(s3: &S3, bucket: &str, key: &str, length: u64) -> anyhow::Result<Result<(), Fault>> {
     let mut content = vec![0; usize::try_from(length)?];
     let random = OsRng.try_fill_bytes(&mut content);
     random.context("cannot get random bytes from the system")?;
-    let stored = s3.send("store an object", Method::PUT, path, &content).await;
+    let content = Bytes::from(content);
+    let request = |method| Request::new(method, bucket, key);
+    let put = request(Method::PUT).payload(Payload::of(content.clone()));
+    let stored = s3.send("store an object", put).await;
     if let Err(refusal) = stored {
         return Ok(Err(refusal.fault));
     }
     let reading = "read the object back";
-    let mut answer = match s3.send(reading, Method::GET, path, &[]).await {
+    let mut answer = match s3.send(reading, request(Method::GET)).await {
         Ok(answer) => answer,
         Err(refusal) => return Ok(Err(refusal.fault)),
     };
-    let mut rest = content.as_slice();
+    let mut rest = &content[..];
     loop {
         match answer.chunk().await {
             Ok(Some(bytes)) => match rest.strip_prefix(bytes.as_ref()) {
@@ -116,10 +121,10 @@ async fn try_object(s3: &S3, path: &str, length: u64) -> anyhow::Result<Result<(
             },
             Ok(None) if rest.is_empty() => break,
             Ok(None) => return Ok(Err(differs(s3))),
-            Err(error) => return Ok(Err(s3.unanswered(reading, &error))),
+            Err(error) => return Ok(Err(s3.fault(reading, &error))),
         }
     }
-    let deleted = s3.send("delete the object", Method::DELETE, path, &[]).await;
+    let deleted = s3.send("delete the object", request(Method::DELETE)).await;
     Ok(deleted.map(drop).map_err(|refusal| refusal.fault))
 }
 
@@ -149,9 +154,12 @@ async fn clean(s3: &S3, bucket: &str) -> Result<(), Fault> {
 }
 
 async fn clean_once(s3: &S3, bucket: &str) -> Result<(), Refusal> {
-    let paths = [SMALL.0, LARGE].map(|name| format!("/{bucket}/{name}"));
-    for path in paths.into_iter().chain([format!("/{bucket}")]) {
-        match s3.send("clean up", Method::DELETE, &path, &[]).await {
+    // The empty key stands for the bucket.
+    for key in [SMALL.0, LARGE, ""] {
+        match s3
+            .send("clean up", Request::new(Method::DELETE, bucket, key))
+            .await
+        {
             Err(refusal) if refusal.status == Some(StatusCode::NOT_FOUND) => return Ok(()),
             done => drop(done?),
         }
