@@ -117,6 +117,12 @@ pub const REFRESH_AFTER: Duration = Duration::from_millis(250);
 pub const TRANSFERS_TOLD_EVERY: Duration = Duration::from_secs(30);
 /// How long the end of a gateway waits for that.
 pub const TRANSFERS_LAST_WAIT: Duration = Duration::from_secs(2);
+/// A gateway records an access key's use at most this often, which is the accuracy of GetAccessKeyLastUsed.
+pub const KEY_USE_RESOLUTION: Duration = Duration::from_secs(15 * 60);
+/// How often a gateway reports the recorded uses of access keys to the metadata service.
+pub const KEY_USE_REPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a gateway that shuts down waits for its last such report.
+pub const KEY_USE_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often leases and left-overs are looked after.
 pub const UPKEEP_EVERY: Duration = Duration::from_secs(1);
 /// Room asked for per vendor in the first lease of a class, the most and the least, in bytes.

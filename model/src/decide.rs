@@ -323,7 +323,7 @@ fn session_transition<R: Read>(
             namespace::access::set_object(step, who, object, seen.as_ref(), *acl)
         }
         SessionCommand::CopyPart(copy) => namespace::copy_part::copy(step, copy),
-        SessionCommand::Reserve { new, rows } => fat::reservation::make(step, new, rows),
+        SessionCommand::Reserve { new, rows } => fat::reservation::make_within_limit(step, new, rows),
         SessionCommand::ExtendReservation {
             user,
             reservation,
@@ -352,5 +352,7 @@ fn session_transition<R: Read>(
         SessionCommand::Lifecycle(command) => namespace::lifecycle::decide(step, session, command),
         SessionCommand::Outbox(command) => namespace::outbox::decide(step, session, command),
         SessionCommand::Reports(command) => namespace::reports::decide(step, session, command),
+        SessionCommand::Limits(command) => namespace::tenant_limits::decide(step, command),
+        SessionCommand::RecordKeyUses(uses) => namespace::identity::key_use::record(step, uses),
     }
 }

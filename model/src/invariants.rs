@@ -11,5 +11,7 @@ use crate::{fat, namespace};
 pub fn check(rows: &impl Read) -> Result<(), StoreError> {
     fat::invariants::check(rows)?;
     namespace::lifecycle::invariants::check(rows)?;
+    namespace::tenant_limits::check_invariants(rows)?;
+    namespace::identity::key_use::check_invariants(rows)?;
     namespace::invariants::check(rows)
 }

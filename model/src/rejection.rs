@@ -9,6 +9,7 @@ use crate::namespace::lifecycle::LifecycleProblem;
 use crate::namespace::lock::LockProblem;
 use crate::namespace::outbox::OutboxProblem;
 use crate::namespace::reports::ReportsProblem;
+use crate::namespace::tenant_limits::LimitProblem;
 use serde::{Deserialize, Serialize};
 
 /// A replicated refusal.
@@ -184,6 +185,9 @@ pub enum Rejection {
     /// Of access logs and inventories.
     #[error(transparent)]
     Reports(ReportsProblem),
+    /// A tenant's limit would be exceeded. From format level 7 on.
+    #[error(transparent)]
+    Limit(LimitProblem),
 }
 
 /// Why a reservation cannot be used, and what to do then.

@@ -37,6 +37,8 @@ mod past;
 #[path = "golden/reports.rs"]
 mod reports;
 mod support;
+#[path = "golden/tenant_limits.rs"]
+mod tenant_limits;
 
 use std::fmt::Debug;
 use std::fmt::Write as _;

@@ -5,6 +5,7 @@ use super::client::Client;
 use super::print::Table;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
+use ullage_model::units::parse_bytes;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AccountCommand {
@@ -18,8 +19,20 @@ pub(super) enum AccountCommand {
         #[command(flatten)]
         keys: NewKeys,
     },
-    /// All accounts.
+    /// All accounts, with the bytes that they store and their quotas.
     List,
+    /// Limit the bytes that all buckets of an account may hold together. Writes beyond the quota fail with QuotaExceeded (403);
+    /// stored objects stay.
+    Quota {
+        /// The account's number or name.
+        account: String,
+        /// The limit for objects, old versions and parts of unfinished uploads, such as 500GB or 2TiB.
+        #[arg(long, value_name = "SIZE", value_parser = parse_bytes, required_unless_present = "none")]
+        bytes: Option<u64>,
+        /// Remove the quota.
+        #[arg(long, conflicts_with = "bytes")]
+        none: bool,
+    },
     /// Give an account's root user a new access key; those that it had are refused from now on.
     ReplaceKey {
         /// The account's number or name.
@@ -68,6 +81,10 @@ impl NewKeys {
 pub(super) async fn ask(client: &Client, command: &AccountCommand) -> anyhow::Result<Value> {
     match command {
         AccountCommand::List => client.get("/v1/accounts", &[]).await,
+        AccountCommand::Quota { account, bytes, .. } => {
+            let body = json!({"account": account, "bytes": bytes});
+            client.put("/v1/accounts/quota", &body).await
+        }
         AccountCommand::Delete { account } => {
             client.delete_with("/v1/accounts", &[("account", account)]).await
         }
@@ -93,6 +110,8 @@ pub(super) fn table(command: &AccountCommand, answer: &Value) -> Table {
         ("NAME", "/name"),
         ("EMAIL", "/email"),
         ("CANONICAL ID", "/canonical_id"),
+        ("BYTES", "/bytes"),
+        ("QUOTA", "/quota_bytes"),
     ];
     match command {
         AccountCommand::List => Table::rows(answer, &columns),

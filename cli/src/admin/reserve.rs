@@ -32,6 +32,18 @@ pub(super) enum ReserveCommand {
         /// Its id.
         reservation: String,
     },
+    /// Show how much users may reserve for themselves; with a LIMIT, change it. The root keys can always reserve more for them.
+    Limit {
+        /// A size (2TiB), a share of the free space (25%), `none` for no limit, or `inherit` to remove the own limit of an
+        /// account or user. Without --account and --user, this sets the store's default.
+        limit: Option<String>,
+        /// Set the limit that the users and roles of this account share.
+        #[arg(long, requires = "limit")]
+        account: Option<String>,
+        /// Set the limit of this user.
+        #[arg(long, requires = "limit", conflicts_with = "account")]
+        user: Option<String>,
+    },
 }
 
 /// A reservation to be made.
@@ -67,6 +79,11 @@ pub(super) async fn ask(client: &Client, command: &ReserveCommand) -> anyhow::Re
             });
             client.post("/v1/reservations", &body).await
         }
+        ReserveCommand::Limit { limit: None, .. } => client.get("/v1/reservation-limits", &[]).await,
+        ReserveCommand::Limit { limit, account, user } => {
+            let body = json!({ "limit": limit, "account": account, "user": user });
+            client.put("/v1/reservation-limits", &body).await
+        }
         ReserveCommand::List => client.get("/v1/reservations", &[]).await,
         ReserveCommand::Show { reservation } => client.get(&path(reservation), &[]).await,
         ReserveCommand::Extend { reservation, life } => {
@@ -79,7 +96,7 @@ pub(super) async fn ask(client: &Client, command: &ReserveCommand) -> anyhow::Re
 
 /// What stands above the table, for one reservation.
 pub(super) fn summary(command: &ReserveCommand, answer: &Value) -> Option<String> {
-    if matches!(command, ReserveCommand::List) {
+    if matches!(command, ReserveCommand::List | ReserveCommand::Limit { .. }) {
         return None;
     }
     let text = |field: &str| answer[field].as_str().unwrap_or_default();
@@ -127,6 +144,10 @@ pub(super) fn table(command: &ReserveCommand, answer: &Value) -> Table {
                 ("SHORT", "/short"),
                 ("UNTIL", "/until"),
             ],
+        ),
+        ReserveCommand::Limit { .. } => Table::rows(
+            answer,
+            &[("SCOPE", "/scope"), ("NAME", "/name"), ("LIMIT", "/limit")],
         ),
         _ => Table::rows(
             &answer["vendors"],

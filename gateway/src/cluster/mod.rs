@@ -5,6 +5,7 @@ pub mod agent_client;
 pub mod by_rule;
 pub mod instance;
 pub(crate) mod kek_rotation;
+pub mod key_uses;
 pub mod local_fats;
 pub mod metad_client;
 pub mod network;

@@ -6,6 +6,7 @@ mod reserve;
 
 use crate::cluster::agent_client::AgentClient;
 use crate::cluster::by_rule::{ByRule, ByRules};
+use crate::cluster::key_uses::KeyUses;
 use crate::cluster::metad_client::MetadClient;
 use crate::cluster::paths::PathTable;
 use crate::cluster::readers::{Reader, Readers};
@@ -125,6 +126,8 @@ pub struct GatewayContext {
     pub paths: PathTable,
     /// What went to and from vendors.
     pub transfers: TransferSums,
+    /// Recent uses of access keys.
+    pub key_uses: KeyUses,
     /// Metrics.
     pub metrics: Metrics,
 }

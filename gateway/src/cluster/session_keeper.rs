@@ -184,7 +184,11 @@ impl SessionKeeper {
         for rooms in session.all_rooms() {
             let _ = rooms.retire_all();
         }
-        self.context.transfers.tell_last(&session).await;
+        futures::future::join(
+            self.context.transfers.tell_last(&session),
+            self.context.key_uses.report_at_shutdown(&session),
+        )
+        .await;
         self.context
             .metad
             .end_session(session.id)
@@ -303,6 +307,8 @@ impl SessionKeeper {
             self.tell_leftovers(&session).await;
             let now = self.context.clock.monotonic();
             self.context.transfers.tell(&session, now).await;
+            let wall = self.context.clock.wall();
+            self.context.key_uses.report_if_due(&session, now, wall).await;
             self.show(&session);
         }
     }

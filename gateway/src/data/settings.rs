@@ -2,6 +2,7 @@
 //! again by every command, which names the versions of the settings; reads name none, so entries are looked up
 //! again after a while.
 
+mod account_quotas;
 mod builtin;
 mod identities;
 mod token;
@@ -28,6 +29,7 @@ use ullage_model::namespace::features::BucketFeatures;
 use ullage_model::namespace::identity::AccountId;
 use ullage_model::namespace::identity::AccountRow;
 use ullage_model::namespace::rows::{BucketDocumentKind, BucketRow};
+use ullage_model::namespace::tenant_limits::AccountQuotaRow;
 use ullage_model::rejection::Rejection;
 use ullage_model::wire::metad::{Answer, BucketSettings, Query};
 
@@ -289,6 +291,8 @@ pub struct SettingsCache {
     /// Apart from `users`, where an access key is found without a session token.
     token_holders: Cache<User>,
     accounts: Cache<AccountRow>,
+    /// By the account's number. Most accounts have no quota, so that is cached too.
+    account_quotas: Cache<Option<AccountQuotaRow>>,
 }
 
 impl SettingsCache {
@@ -302,6 +306,7 @@ impl SettingsCache {
             users: Cache::default(),
             token_holders: Cache::default(),
             accounts: Cache::default(),
+            account_quotas: Cache::default(),
         }
     }
 

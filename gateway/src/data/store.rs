@@ -6,6 +6,7 @@
 
 use crate::cluster::agent_client::AgentClient;
 use crate::cluster::kek_rotation;
+use crate::cluster::key_uses::KeyUses;
 use crate::cluster::metad_client::MetadClient;
 use crate::cluster::paths::{PathTable, PathView};
 use crate::cluster::session::{GatewayContext, View};
@@ -66,6 +67,7 @@ mod proving;
 pub mod reports;
 mod reservations;
 mod tagging;
+mod tenant_limits;
 mod versions;
 
 pub use checkout::{AskedAgain, Offer};
@@ -134,6 +136,7 @@ impl Store {
                 kek: parts.kek,
                 paths: PathTable::default(),
                 transfers: TransferSums::default(),
+                key_uses: KeyUses::default(),
                 metrics: parts.metrics,
             });
             let keeper = SessionKeeper::open(Arc::clone(&context), parts.name).await?;

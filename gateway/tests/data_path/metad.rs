@@ -535,11 +535,7 @@ impl MetadClient for Metad {
     }
 
     fn reserve(&self, request: ReserveRequest) -> Answered<'_, SubmitReply> {
-        let ReserveRequest {
-            session,
-            sequence,
-            new,
-        } = request;
+        let new = &request.new;
         let chosen = self.read(|rows| {
             let class = query::class(rows, &new.class).unwrap().unwrap();
             let wanted = fits::room_for(&class, new.bytes);
@@ -551,15 +547,7 @@ impl MetadClient for Metad {
             spread::choose_new(rows, &class, wanted, search).unwrap()
         });
         self.outdate(&chosen.rows);
-        let command = SessionCommand::Reserve {
-            new,
-            rows: chosen.rows,
-        };
-        self.submit(SubmitRequest {
-            session,
-            sequence,
-            command,
-        })
+        self.submit(request.into_submit(chosen.rows))
     }
 
     fn submit(&self, request: SubmitRequest) -> Answered<'_, SubmitReply> {

@@ -50,6 +50,11 @@ pub enum Loss {
 impl Metad {
     /// Raises the cluster to the newest format level.
     pub fn finalize_upgrade(&self) {
+        self.raise_to(FORMAT_LEVEL);
+    }
+
+    /// Raises the cluster to a format level.
+    pub fn raise_to(&self, level: u32) {
         for command in [
             Command::SetMember {
                 node: 1,
@@ -57,7 +62,7 @@ impl Metad {
                 issuer: PublicKey([1; 32]),
                 format_level: FORMAT_LEVEL,
             },
-            Command::RaiseFormat { to: FORMAT_LEVEL },
+            Command::RaiseFormat { to: level },
         ] {
             assert_eq!(self.command(&command), Reply::Done);
         }

@@ -240,6 +240,7 @@ async fn reserve(harness: &Harness) -> Result<(), Error> {
         bytes: 16 * CHUNK,
         max_price: None,
         life_ms: 3_600_000,
+        by_operator: false,
     };
     harness.store.reserve(reserve).await.map(drop)
 }

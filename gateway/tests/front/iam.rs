@@ -1,7 +1,9 @@
 //! IAM, and accounts as operators make them. What each answer looks like to a real client is checked in
 //! `integration/tests/clients/features/iam.py`.
 
+mod limits;
 mod operators;
+mod reports;
 mod sessions;
 mod web_identity;
 
@@ -85,9 +87,15 @@ impl Keys {
 
     /// `request` is an action and its parameters, with spaces between them.
     async fn ask(&self, request: &str) -> Answer {
-        let is_sts = ["Assume", "GetCaller", "GetSession", "GetFederation"]
-            .iter()
-            .any(|it| request.starts_with(it));
+        let is_sts = [
+            "Assume",
+            "GetCaller",
+            "GetSession",
+            "GetFederation",
+            "GetAccessKeyInfo",
+        ]
+        .iter()
+        .any(|it| request.starts_with(it));
         self.send(if is_sts { "sts" } else { "iam" }, "POST", "/", &form(request))
             .await
     }
@@ -330,7 +338,7 @@ async fn what_cannot_be_done_is_refused_with_amazons_codes() {
     ] {
         root.fails(request, code).await;
     }
-    root.ask("GetAccessKeyLastUsed").await.expect(501);
+    root.ask("GetCredentialReport").await.expect(501);
     Keys::new(&gateway, "nobody", SECRET)
         .fails("ListUsers", "InvalidClientTokenId")
         .await;

@@ -33,5 +33,6 @@ mod placement;
 mod races;
 mod restart;
 mod seats;
+mod tenant_limits;
 mod upkeep;
 mod vendor_returns;

@@ -5,7 +5,6 @@ use super::allocate::{Recalled, choice};
 use super::leadership::Leadership;
 use crate::service::{Metad, unavailable};
 use std::collections::BTreeMap;
-use ullage_model::command::SessionCommand;
 use ullage_model::fat::choice::{ChosenRows, Shortage, VendorLoad, choose_reserved_rows};
 use ullage_model::fat::reservation::spread::{self, Chosen, Search};
 use ullage_model::fat::reservation::{self, NewReservation, ReservationState};
@@ -17,7 +16,7 @@ use ullage_model::session;
 use ullage_model::step::Stop;
 use ullage_model::store::Read;
 use ullage_model::units;
-use ullage_model::wire::metad::{AllocateRequest, MetadError, ReserveRequest, SubmitReply, SubmitRequest};
+use ullage_model::wire::metad::{AllocateRequest, MetadError, ReserveRequest, SubmitReply};
 
 impl Metad {
     /// Keeps room for a user. A sequence that was decided before answers the same reservation again.
@@ -69,16 +68,7 @@ impl Metad {
                 chosen.rows
             }
         };
-        let command = SessionCommand::Reserve {
-            new: request.new.clone(),
-            rows,
-        };
-        let submit = SubmitRequest {
-            session,
-            sequence,
-            command,
-        };
-        self.submit(submit).await.map(Ok)
+        self.submit(request.clone().into_submit(rows)).await.map(Ok)
     }
 
     /// The leases whose room a reservation could have if it came back, if that would be enough.

@@ -17,6 +17,7 @@ use ullage_model::namespace;
 use ullage_model::namespace::grants::GrantsCommand;
 use ullage_model::namespace::lifecycle::LifecycleCommand;
 use ullage_model::namespace::reports::ReportsCommand;
+use ullage_model::namespace::tenant_limits::LimitsCommand;
 use ullage_model::rejection::Rejection;
 use ullage_model::wire::metad::{
     MetadError, OpenSessionReply, OpenSessionRequest, Query, QueryManyReply, QueryManyRequest, QueryReply,
@@ -385,6 +386,7 @@ fn adds_data(command: &SessionCommand) -> bool {
         SessionCommand::Grants(it) => matches!(**it, GrantsCommand::CreateBucket(_)),
         SessionCommand::Reports(it) => matches!(&**it, ReportsCommand::Set(set) if set.document.is_some()),
         SessionCommand::Lifecycle(it) => matches!(**it, LifecycleCommand::Configure { rules: Some(_), .. }),
+        SessionCommand::Limits(it) => matches!(**it, LimitsCommand::ReserveAsOperator { .. }),
         SessionCommand::Allocate { .. }
         | SessionCommand::AllocateReserved { .. }
         | SessionCommand::Reserve { .. }
@@ -408,6 +410,7 @@ fn adds_data(command: &SessionCommand) -> bool {
         SessionCommand::RenewLease { .. }
         | SessionCommand::CheckOut(_)
         | SessionCommand::NoteTransfers(_)
+        | SessionCommand::RecordKeyUses(_)
         | SessionCommand::ExtendReservation { .. }
         | SessionCommand::ReturnReservation { .. }
         | SessionCommand::ShrinkLease { .. }

@@ -8,8 +8,8 @@ use tempfile::TempDir;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::command::{Reply, SessionCommand};
 use ullage_model::fat::reservation::NewReservation;
-use ullage_model::fat::reservation::RESERVATION_LEVEL;
 use ullage_model::ids::UserId;
+use ullage_model::namespace::LIMITS_LEVEL;
 use ullage_model::wire::metad::{AllocateReservedRequest, MetadError, ReserveRequest};
 
 const USER: UserId = UserId(7);
@@ -27,6 +27,7 @@ fn asking(gateway: &Gateway, bytes: u64) -> ReserveRequest {
             now: WallTime(1),
             avoid: Vec::new(),
         },
+        by_operator: true,
     }
 }
 
@@ -55,7 +56,7 @@ async fn leases_are_recalled_for_a_reservation_and_those_of_reservations_for_nob
             .metad
             .members(ullage_model::wire::members::MembersRequest::List)
             .await;
-        member.unwrap().format_level >= Some(RESERVATION_LEVEL)
+        member.unwrap().format_level >= Some(LIMITS_LEVEL)
     })
     .await;
     gateway.allocate(&node, GIB - (4 << 20)).await;

@@ -8,11 +8,10 @@ use crate::fat::rows::{CheckoutId, ChunkNote, ChunkRow};
 use crate::ids::{
     BlobId, BucketId, LeaseId, ManifestId, ReservationId, UploadId, UserId, VendorId, VersionId, VersionName,
 };
-use crate::namespace::FEATURES_LEVEL;
 use crate::namespace::edit::EditCommand;
 use crate::namespace::encryption::EncryptionCommand;
 use crate::namespace::grants::GrantsCommand;
-use crate::namespace::identity::IdentityCommand;
+use crate::namespace::identity::{IdentityCommand, KeyUseRow};
 use crate::namespace::lifecycle::LifecycleCommand;
 use crate::namespace::lock::LockCommand;
 use crate::namespace::outbox::OutboxCommand;
@@ -21,6 +20,8 @@ use crate::namespace::rows::{
     BucketAccess, BucketDocumentKind, CannedAcl, Checksum, ChecksumAlgorithm, ChecksumKind, Etag, Metadata,
     Quota, UserPolicy, Versioning, WrappedKey,
 };
+use crate::namespace::tenant_limits::LimitsCommand;
+use crate::namespace::{FEATURES_LEVEL, LIMITS_LEVEL};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -290,6 +291,10 @@ pub enum SessionCommand {
     Outbox(Box<OutboxCommand>),
     /// Of access logs and inventories.
     Reports(Box<ReportsCommand>),
+    /// Changes or overrides a tenant's limits. From format level 7 on, as all that follow.
+    Limits(Box<LimitsCommand>),
+    /// Records when access keys were used: at most `identity::KEY_USES_PER_COMMAND`.
+    RecordKeyUses(Vec<(String, KeyUseRow)>),
 }
 
 impl SessionCommand {
@@ -319,6 +324,7 @@ impl SessionCommand {
             | Self::Lifecycle(_)
             | Self::Outbox(_)
             | Self::Reports(_) => FEATURES_LEVEL,
+            Self::Limits(_) | Self::RecordKeyUses(_) => LIMITS_LEVEL,
             Self::SetBucketDocument { kind, .. } => kind.level(),
             Self::FinalizeObject(finalize) => of(&finalize.checksum)
                 .max(finalize.conditions.level())

@@ -8,6 +8,7 @@ use crate::fat::cluster;
 use crate::fat::rows::{ClusterRow, MemberRow};
 use crate::fat::{keys, plan, query, survey};
 use crate::limits::{GRANT_MS, MEMBERS_MAX};
+use crate::namespace::tenant_limits;
 use crate::rejection::Rejection;
 use crate::step::{Step, Stop};
 use crate::store::{Column, Read, StoreError};
@@ -76,6 +77,7 @@ pub fn raise_format<R: Read>(step: &mut Step<'_, R>, to: u32) -> Result<Reply, S
         ..cluster
     };
     step.put(Column::System, Bytes::from_static(keys::CLUSTER), &raised);
+    tenant_limits::reservations::set_first_default(step, cluster.format_level, to);
     if survey::is_due(cluster.format_level, to) {
         survey::begin(step)?;
         plan::begin(step)?;

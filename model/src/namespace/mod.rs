@@ -53,6 +53,7 @@ pub mod reports;
 pub mod rows;
 pub mod successor;
 pub mod tags;
+pub mod tenant_limits;
 pub mod upload;
 pub mod usage;
 pub mod user;
@@ -60,6 +61,8 @@ pub mod version;
 
 /// The format level that brought accounts, object lock, lifecycle rules and the other [`features`] of buckets and objects.
 pub const FEATURES_LEVEL: u32 = 6;
+/// The format level that brought [`tenant_limits`], the last use of access keys, and events for deletes of missing keys.
+pub const LIMITS_LEVEL: u32 = 7;
 
 #[cfg(test)]
 mod tests;

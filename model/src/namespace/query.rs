@@ -12,7 +12,7 @@ use crate::namespace::rows::{
 };
 use crate::namespace::{
     bucket, document, encryption, features, grants, identity, lifecycle, list, list_uploads, list_versions,
-    locate, objects, outbox, parts, reports, upload, user, version,
+    locate, objects, outbox, parts, reports, tenant_limits, upload, user, version,
 };
 use crate::step::ReadRows;
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
@@ -120,6 +120,7 @@ pub fn answer(rows: &impl Read, query: &Query) -> Result<Answer, StoreError> {
         Query::Lifecycle(asked) => Answer::Lifecycle(Box::new(lifecycle::answer(rows, asked)?)),
         Query::Outbox(asked) => Answer::Outbox(Box::new(outbox::answer(rows, asked)?)),
         Query::Reports(asked) => Answer::Reports(Box::new(reports::answer(rows, asked)?)),
+        Query::Limits(asked) => Answer::Limits(Box::new(tenant_limits::answer(rows, asked)?)),
         Query::Standings => Answer::Standings(fat::query::standings(rows)?),
         Query::Usage(buckets) => Answer::Usage(usage(rows, buckets)?),
         Query::UserObjects { user, after, limit } => {

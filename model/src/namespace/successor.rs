@@ -14,9 +14,10 @@
 use crate::ids::BucketId;
 use crate::namespace::lifecycle::schedule;
 use crate::namespace::rows::{
-    BucketRow, BucketUsageRow, DeleteMarkerRow, LiveRow, NullRow, Quota, UploadRow, VersionEntry, VersionRow,
+    BucketRow, BucketUsageRow, DeleteMarkerRow, LiveRow, NullRow, UploadRow, VersionEntry, VersionRow,
     Versioning,
 };
+use crate::namespace::usage::Quotas;
 use crate::namespace::{keys, lock, release, usage, version};
 use crate::step::{Step, Stop};
 use crate::store::{Column, Read, StoreError};
@@ -26,7 +27,7 @@ use crate::store::{Column, Read, StoreError};
 pub struct Target<'a> {
     bucket: BucketId,
     versioning: Versioning,
-    quota: Quota,
+    quotas: Quotas,
     key: &'a str,
     live: Option<LiveRow>,
     /// Without old versions: the key's only one.
@@ -50,11 +51,20 @@ impl<'a> Target<'a> {
         Ok(Self {
             bucket: bucket.bucket,
             versioning,
-            quota: bucket.quota,
+            quotas: Quotas::of(bucket),
             key,
             live,
             only,
         })
+    }
+
+    /// Exempts the successor from the quotas, for bytes that the same command removed under another key.
+    #[must_use]
+    pub fn without_quotas(self) -> Self {
+        Self {
+            quotas: Quotas::default(),
+            ..self
+        }
     }
 
     /// Its current version.
@@ -135,10 +145,10 @@ impl Cleared<'_> {
     /// Makes `row` the key's current version.
     ///
     /// # Errors
-    /// `QuotaExceeded`; or when the store fails or the usage does not add up.
+    /// `QuotaExceeded`, `Limit`; or when the store fails or the usage does not add up.
     pub fn put<R: Read>(self, step: &mut Step<'_, R>, mut row: VersionRow) -> Result<(), Stop> {
         lock::lock_new(step, self.target.bucket, &mut row)?;
-        let quota = self.target.quota;
+        let quotas = self.target.quotas;
         let Target {
             bucket, key, live, ..
         } = &self.target;
@@ -163,8 +173,7 @@ impl Cleared<'_> {
             usage.bytes = usage.bytes.checked_add(bytes)?;
             Some(())
         })?;
-        usage::check_quota(quota, &before, &after)?;
-        Ok(())
+        quotas.check(step, &before, &after)
     }
 
     /// Makes `row` the newest of the key, which has no current version then.

@@ -158,8 +158,7 @@ pub(crate) fn put_part<R: Read>(
         usage.part_bytes = counted(usage.part_bytes)?;
         Some(())
     })?;
-    usage::check_quota(bucket.quota, &before, &after)?;
-    Ok(())
+    usage::Quotas::of(bucket).check(step, &before, &after)
 }
 
 /// Whether a number is one that a part can have.

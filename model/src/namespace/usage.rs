@@ -1,13 +1,15 @@
 //! The exact usage of a bucket, counted in the same command as what it counts.
 
 use crate::ids::BucketId;
+use crate::namespace::identity::AccountId;
 use crate::namespace::keys;
-use crate::namespace::rows::{BucketUsageRow, Quota};
+use crate::namespace::rows::{BucketRow, BucketUsageRow, Quota};
+use crate::namespace::tenant_limits::storage;
 use crate::rejection::Rejection;
-use crate::step::{ReadRows, Step};
+use crate::step::{ReadRows, Step, Stop};
 use crate::store::{Column, Read, StoreError};
 
-/// Changes the bucket's usage. Answers it as it was before and as it is then.
+/// Changes the usage of the bucket and of its account. Returns the bucket's usage before and after the change.
 ///
 /// # Errors
 /// When the store fails, or `change` answers `None`: the sums are wrong.
@@ -22,17 +24,43 @@ pub fn change<R: Read>(
     change(&mut usage)
         .ok_or_else(|| StoreError::Inconsistent(format!("the usage of {bucket} does not add up")))?;
     step.put(Column::Buckets, key, &usage);
+    storage::count(step, bucket, before.held_bytes(), usage.held_bytes())?;
     Ok((before, usage))
 }
 
-/// Whether a change keeps within a bucket's quota.
-///
-/// # Errors
-/// `QuotaExceeded`.
-pub fn check_quota(quota: Quota, before: &BucketUsageRow, after: &BucketUsageRow) -> Result<(), Rejection> {
-    if quota.is_exceeded(before, after) {
-        Err(Rejection::QuotaExceeded)
-    } else {
-        Ok(())
+/// The quotas that a write to a bucket must respect: the bucket's own, and its account's.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Quotas {
+    bucket: Quota,
+    account: Option<AccountId>,
+}
+
+impl Quotas {
+    /// Those of `bucket`. The default has only the bound that applies to every bucket.
+    #[must_use]
+    pub fn of(bucket: &BucketRow) -> Self {
+        Self {
+            bucket: bucket.quota,
+            account: Some(bucket.account()),
+        }
+    }
+
+    /// Checks a write that [`change`] has counted. A write that adds nothing is allowed even above a quota.
+    ///
+    /// # Errors
+    /// `QuotaExceeded` for the bucket's quota, `Limit` for the account's.
+    pub fn check<R: Read>(
+        self,
+        step: &Step<'_, R>,
+        before: &BucketUsageRow,
+        after: &BucketUsageRow,
+    ) -> Result<(), Stop> {
+        if self.bucket.is_exceeded(before, after) {
+            return Err(Rejection::QuotaExceeded.into());
+        }
+        match self.account {
+            Some(account) if after.held_bytes() > before.held_bytes() => storage::check(step, account),
+            _ => Ok(()),
+        }
     }
 }

@@ -102,7 +102,7 @@ pub fn delete_access_key<R: Read>(step: &mut Step<'_, R>, access_key: &str) -> R
     let row: AccessKeyRow = step.row(Column::Users, &key)?.ok_or(Rejection::NoSuchAccessKey)?;
     let mut user = by_id(step, row.user)?;
     user.settings_version = cluster::next_settings_version(step, user.settings_version)?;
-    step.delete(Column::Users, key);
+    identity::key_use::delete_key_rows(step, access_key);
     step.put(Column::Users, keys::user(row.user), &user);
     identity::forget_key(step, row.user, access_key)?;
     Ok(Reply::Done)

@@ -4,12 +4,12 @@
 mod checkout;
 mod past;
 mod question;
+mod reserve;
 mod what_if;
 
 use crate::cluster_time::ClusterTime;
 use crate::codec::{follows, versioned};
 use crate::command::{Reply, SessionCommand};
-use crate::fat::reservation::NewReservation;
 use crate::fat::rows::{ClassRow, ClassRow1, ClassRow2, InlineRow, LeaseRow, VendorRow};
 use crate::ids::{ClusterId, Epoch, KekId, LeaseId, ReservationId, SessionId, UserId, VendorId};
 use crate::wire::agent::DamagedCopy;
@@ -24,6 +24,7 @@ pub use question::{
     LocatedPart, LocatedSpan, ObjectAnswer, PageSize, Query, QueryReply, SpanPlace, UploadedPart,
     UploadsReply, UploadsRequest, UserObjectsAfter, VersionsReply, VersionsRequest,
 };
+pub use reserve::{ReserveRequest, ReserveRequest1};
 pub use what_if::{WhatIf, WouldBe, WouldHold, WouldMove};
 
 /// Opens a session.
@@ -214,17 +215,6 @@ pub struct AllocateReservedRequest {
     pub user: UserId,
 }
 
-/// Asks for room to be kept. Answered as a command is, with `Reply::Reservation`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReserveRequest {
-    /// The session.
-    pub session: SessionId,
-    /// Sequence of the command.
-    pub sequence: u64,
-    /// What is asked for.
-    pub new: NewReservation,
-}
-
 /// One row of a provisional FAT.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProvisionalRow {
@@ -413,7 +403,6 @@ versioned!(
     RenewSessionReply1 as "RenewSessionReply",
     AllocateRequest,
     AllocateReservedRequest,
-    ReserveRequest,
     ProvisionalFat,
     SubmitRequest,
     SubmitReply,

@@ -1,5 +1,7 @@
 //! Room kept for a user: who gets it, what comes back, what becomes of it when vendors go.
 
+mod limits;
+
 use crate::scene::raise_to;
 use crate::support::{HDD, STANDARD, World, allocate, blob, chunk, class, device};
 use std::collections::BTreeMap;
@@ -15,6 +17,7 @@ use ullage_model::ids::{LeaseId, ReservationId, SessionId, UserId, VendorId};
 use ullage_model::limits::{
     CHUNK_BYTES_MIN, ENDED_RESERVATION_KEPT_MS, LEASE_MS, RESERVATION_MS_MAX, RESERVATIONS_PER_USER,
 };
+use ullage_model::namespace::tenant_limits::{LimitScope, LimitsCommand, ReservationLimit};
 use ullage_model::rejection::{Rejection, ReservationProblem};
 use ullage_model::units::room;
 use ullage_model::wire::agent::DeviceReport;
@@ -41,7 +44,16 @@ fn begin(class: ClassRow, zones: &[&str]) -> (World, Vec<VendorId>, SessionId) {
     let vendor = |(at, zone): (usize, &&str)| world.vendor(&format!("v{at}"), zone, CHUNKS * chunk_room());
     let vendors = zones.iter().enumerate().map(vendor).collect();
     let session = world.session();
+    set_default_limit(&mut world, session, ReservationLimit::Unlimited);
     (world, vendors, session)
+}
+
+fn set_default_limit(world: &mut World, session: SessionId, limit: ReservationLimit) {
+    let set = LimitsCommand::SetReservationLimit(LimitScope::Default, Some(limit));
+    assert_eq!(
+        world.submit(session, SessionCommand::Limits(Box::new(set))),
+        Reply::Done
+    );
 }
 
 /// The same with vendors that have so many chunks each.

@@ -9,6 +9,7 @@ mod encryption;
 mod fat;
 mod own_objects;
 mod proof;
+mod reservation_limits;
 mod reservations;
 mod room;
 mod routes;
@@ -91,12 +92,15 @@ impl AdminApi {
             Route::Reservation(name) => json(&reservations::show(call, &name).await?),
             Route::ExtendReservation(name) => json(&reservations::extend(call, &name).await?),
             Route::ReturnReservation(name) => json(&reservations::give_back(call, &name).await?),
+            Route::ReservationLimits => json(&reservation_limits::list(call).await?),
+            Route::SetReservationLimit => json(&reservation_limits::set(call).await?),
             Route::Leases => json(&room::leases(call).await?),
             Route::Rates => json(&self.counters.totals(&self.shared)),
             Route::Paths => json(&room::paths(call)),
             Route::Accounts => json(&accounts::list(call).await?),
             Route::CreateAccount => json(&accounts::create(call, &self.shared.root.access_key).await?),
             Route::DeleteAccount => json(&accounts::delete(call).await?),
+            Route::SetAccountQuota => json(&accounts::set_quota(call).await?),
             Route::ReplaceAccountKey => {
                 json(&accounts::replace_key(call, &self.shared.root.access_key).await?)
             }

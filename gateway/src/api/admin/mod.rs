@@ -191,6 +191,7 @@ impl AdminApi {
         let store = self.shared.store().ok_or_else(AdminError::starting)?;
         let identity = crate::api::s3::call::identify(&self.shared, store, credential.access_key()).await?;
         let authenticated = credential.verify(identity.secret(), &self.shared.signing_keys)?;
+        identity.record_use(&self.shared, store, SERVICE);
         let route = handlers::route(&parts.method, head.bucket(), head.key())?;
         let body_use = BodyUse::Document {
             bytes_max: ADMIN_BODY_BYTES_MAX as u64,

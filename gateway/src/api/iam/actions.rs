@@ -5,6 +5,7 @@ use super::changes::Edit;
 use super::error::IamError;
 use super::listings::Listed;
 use super::reads::Aspect;
+use super::reports::Report;
 use super::sts::Grant;
 use http::StatusCode;
 use ullage_model::namespace::identity::Kind::{self, Group, Policy, Provider, Role, User};
@@ -20,6 +21,8 @@ pub(super) enum Work {
     Read(Kind, Aspect),
     /// Lists what the account has.
     List(Listed),
+    /// Reports on an access key or on the account.
+    Report(Report),
     /// Makes temporary credentials for whoever signed.
     Session(Grant),
     /// Makes them for the holder of an ID token, who does not sign.
@@ -52,6 +55,10 @@ const ACTIONS: &[(&str, Work)] = &[
     ("GetFederationToken", Session(Grant::Federated)),
     ("AssumeRole", Session(Grant::Role)),
     ("AssumeRoleWithWebIdentity", Work::WebIdentity),
+
+    ("GetAccessKeyInfo", Work::Report(Report::KeyInfo)),
+    ("GetAccessKeyLastUsed", Work::Report(Report::KeyLastUsed)),
+    ("GetAccountSummary", Work::Report(Report::AccountSummary)),
 
     ("CreateUser", Create(User)),
     ("ListUsers", List(Listed::Entities(User))),
@@ -161,8 +168,8 @@ const NOT_OFFERED: &str = "\
     DisableOrganizationsRootSessions DisableOutboundWebIdentityFederation DisableWorkloadIdentityProviderOutboundSigner EnableMFADevice \
     EnableOrganizationLevelResources EnableOrganizationsRootCredentialsManagement EnableOrganizationsRootSessions \
     EnableOutboundWebIdentityFederation EnableWorkloadIdentityProviderOutboundSigner GenerateCredentialReport \
-    GenerateOrganizationsAccessReport GenerateServiceLastAccessedDetails GetAccessKeyInfo GetAccessKeyLastUsed \
-    GetAccountAuthorizationDetails GetAccountPasswordPolicy GetAccountProperties GetAccountSummary GetCertificate \
+    GenerateOrganizationsAccessReport GenerateServiceLastAccessedDetails \
+    GetAccountAuthorizationDetails GetAccountPasswordPolicy GetAccountProperties GetCertificate \
     GetContextKeysForCustomPolicy GetContextKeysForPrincipalPolicy GetCredentialReport GetDelegatedAccessToken GetDelegationRequest \
     GetHumanReadableSummary GetInstanceProfile GetMFADevice GetOrganizationsAccessReport GetOutboundWebIdentityFederationInfo \
     GetRoleTemplateVersion GetSAMLProvider GetSSHPublicKey GetScopedCredentials GetServerCertificate GetServiceLastAccessedDetails \

@@ -123,6 +123,7 @@ impl Call<'_> {
     pub(super) fn check_credentials(&self) -> Result<()> {
         match (self.user.terms().map(|terms| &terms.kind), self.work) {
             (None, _) | (Some(SessionKind::Own | SessionKind::Role(_)), Work::Session(Grant::Role)) => Ok(()),
+            (Some(SessionKind::Role(_)), Work::Report(_)) => Ok(()),
             (Some(SessionKind::Role(_)), work) if Service::of(work) == Service::Iam => Ok(()),
             _ => Err(IamError::denied(format!(
                 "Cannot call {} with these session credentials.",

@@ -13,6 +13,7 @@ mod jwk;
 mod listings;
 mod parameters;
 mod reads;
+mod reports;
 mod sts;
 mod views;
 mod web_identity;
@@ -39,6 +40,7 @@ use error::{IamError, Result, STALE};
 use futures::future::BoxFuture;
 use http::{Method, StatusCode};
 use parameters::Parameters;
+use reports::Report;
 use std::sync::{Arc, OnceLock};
 use tracing::info;
 use ullage_model::namespace::identity::{DOCUMENT_BYTES_MAX, Rights};
@@ -82,8 +84,12 @@ enum Service {
 impl Service {
     fn of(work: Work) -> Self {
         match work {
-            Work::Create(_) | Work::Change(..) | Work::Read(..) | Work::List(_) => Self::Iam,
-            Work::Session(_) | Work::WebIdentity | Work::CallerIdentity => Self::Sts,
+            Work::Session(_) | Work::WebIdentity | Work::CallerIdentity | Work::Report(Report::KeyInfo) => {
+                Self::Sts
+            }
+            Work::Create(_) | Work::Change(..) | Work::Read(..) | Work::List(_) | Work::Report(_) => {
+                Self::Iam
+            }
         }
     }
 
@@ -223,7 +229,7 @@ impl<'a> Asked<'a> {
         })?;
         let work = Box::pin(as_signer(request, &signer));
         match request.work {
-            Work::Read(..) | Work::List(_) | Work::CallerIdentity => work.await,
+            Work::Read(..) | Work::List(_) | Work::Report(_) | Work::CallerIdentity => work.await,
             _ => audited(request, Some(&user_of(&signer)), work).await,
         }
     }
@@ -236,6 +242,7 @@ impl<'a> Asked<'a> {
         };
         let signer = identify_signer(self.shared, self.store, &credential).await?;
         credential.verify(signer.secret(), &self.shared.signing_keys)?;
+        signer.record_use(self.shared, self.store, service);
         Ok(Some(signer))
     }
 }
@@ -279,6 +286,7 @@ async fn dispatch(call: &Call<'_>) -> Result<String> {
         Work::Change(kind, edit) => Box::pin(changes::change(call, kind, edit)),
         Work::Read(kind, aspect) => Box::pin(reads::read(call, kind, aspect)),
         Work::List(listed) => Box::pin(listings::list(call, listed)),
+        Work::Report(report) => Box::pin(reports::report(call, report)),
         Work::Session(grant) => Box::pin(sts::grant(call, grant)),
     };
     call.check_credentials()?;

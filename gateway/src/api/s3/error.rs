@@ -131,6 +131,7 @@ error_codes! {
     /// Not an S3 code.
     ReservationEnded 400 "The reservation has ended.";
     /// Not an S3 code.
+    ReservationLimitExceeded 403 "The reservation limit is exceeded. Return a reservation, or ask the operator to raise the limit.";
     ReservationUsedUp 403 "The reservation is used up.";
     RequestHeaderSectionTooLarge 400 "The request header and query parameters used to make the request exceed the maximum allowed size.";
     RequestTimeout 400 "Your socket connection to the server was not read from or written to within the timeout period.";

@@ -92,6 +92,7 @@ impl S3Api {
         };
         let identity = crate::api::s3::call::identify_signer(&self.shared, store, &credential).await?;
         let authenticated = credential.verify(identity.secret(), &self.shared.signing_keys)?;
+        identity.record_use(&self.shared, store, SERVICE);
         Ok((authenticated, identity.caller()))
     }
 

@@ -13,10 +13,10 @@ impl Session {
     ///
     /// # Errors
     /// `NoRoom` when there is not so much; refusals; or that the metadata service does not answer.
-    pub async fn reserve(&self, new: NewReservation) -> Result<ReservationId, Error> {
+    pub async fn reserve(&self, new: NewReservation, by_operator: bool) -> Result<ReservationId, Error> {
         let mut outdated = 0;
         loop {
-            match self.reserve_once(new.clone()).await? {
+            match self.reserve_once(new.clone(), by_operator).await? {
                 Reply::Reservation(reservation) => return Ok(reservation),
                 Reply::Refused(rejection)
                     if is_outdated_choice(&rejection) && outdated < OUTDATED_CHOICE_RETRIES =>
@@ -34,7 +34,7 @@ impl Session {
     }
 
     /// The outcome of asking under one sequence.
-    async fn reserve_once(&self, mut new: NewReservation) -> Result<Reply, Error> {
+    async fn reserve_once(&self, mut new: NewReservation, by_operator: bool) -> Result<Reply, Error> {
         let view = self.view();
         let class = view.classes.get(&new.class);
         let far = class.map_or_else(Vec::new, |class| self.context.paths.too_far(class));
@@ -46,6 +46,7 @@ impl Session {
                 session: self.id,
                 sequence: sequence.number,
                 new: new.clone(),
+                by_operator,
             };
             match self.context.metad.reserve(request).await {
                 Ok(SubmitReply { index, reply, .. }) => {

@@ -21,6 +21,8 @@ pub struct Reserve {
     pub max_price: Option<u64>,
     /// How long it is to last, in ms.
     pub life_ms: u64,
+    /// The operator requests it, so the owner's reservation limit does not apply.
+    pub by_operator: bool,
 }
 
 impl Store {
@@ -35,6 +37,7 @@ impl Store {
     /// # Errors
     /// `NoRoom` when vendors do not have so much; refusals; or that the metadata service does not answer.
     pub async fn reserve(&self, reserve: Reserve) -> Result<ReservationId, Error> {
+        let by_operator = reserve.by_operator && self.has_limits().await?;
         let new = NewReservation {
             owner: reserve.owner,
             class: reserve.class,
@@ -44,7 +47,12 @@ impl Store {
             now: self.engine.context.clock.wall(),
             avoid: Vec::new(),
         };
-        self.engine.keeper.live_session().await?.reserve(new).await
+        self.engine
+            .keeper
+            .live_session()
+            .await?
+            .reserve(new, by_operator)
+            .await
     }
 
     /// Moves the end of a reservation to `life_ms` from now; never to an earlier time.

@@ -148,7 +148,12 @@ async fn an_account_without_buckets_goes_with_all_that_is_in_it() {
         )
     });
     scanned.expect("rows");
-    assert_eq!(left, [b"Ic", b"Is"], "only the last numbers");
+    left.retain(|key| *key != format!("Iu{}", crate::ACCESS_KEY).as_bytes());
+    assert_eq!(
+        left,
+        [b"Ic", b"Is", b"Qr"],
+        "only the last numbers and the default reservation limit"
+    );
     assert_ne!(account(&gateway, "acme").await.0, number);
 }
 

@@ -142,6 +142,20 @@ def sessions() -> None:
     root.delete_bucket(Bucket="iam-winery")
 
 
+def reports() -> None:
+    key = iam.create_access_key(UserName=iam.create_user(UserName="cy")["User"]["UserName"])["AccessKey"]
+    named = {"AccessKeyId": key["AccessKeyId"]}
+    assert iam.get_access_key_last_used(**named)["AccessKeyLastUsed"] == {"ServiceName": "N/A", "Region": "N/A"}
+    client("sts", **keys(key)).get_caller_identity()
+    used = iam.get_access_key_last_used(**named)
+    assert (used["UserName"], used["AccessKeyLastUsed"]["ServiceName"]) == ("cy", "sts")
+    assert used["AccessKeyLastUsed"]["LastUsedDate"] >= key["CreateDate"]
+    assert client("sts").get_access_key_info(**named)["Account"] == account
+    assert iam.get_account_summary()["SummaryMap"]["Users"] == len(iam.list_users()["Users"])
+    iam.delete_access_key(UserName="cy", **named)
+    iam.delete_user(UserName="cy")
+
+
 def take_down() -> None:
     assert iam.list_instance_profiles_for_role(RoleName="porter")["InstanceProfiles"] == []
     iam.delete_role(RoleName="porter")
@@ -165,5 +179,6 @@ users_and_groups()
 roles_and_providers()
 policies()
 sessions()
+reports()
 take_down()
 print("all well")

@@ -24,6 +24,8 @@ use crate::limits::{
     RESERVATIONS_MAX, RESERVATIONS_PER_TICK, RESERVATIONS_PER_USER, VENDORS_PER_RESERVATION,
 };
 use crate::namespace::bucket::limited_account;
+use crate::namespace::rows::ROOT_USER;
+use crate::namespace::tenant_limits;
 use crate::rejection::{self, Rejection, ReservationProblem};
 use crate::step::{Step, Stop};
 use crate::store::{Column, Read, StoreError};
@@ -31,6 +33,7 @@ use crate::units::in_words;
 use serde::{Deserialize, Serialize};
 
 pub use draw::unreserved_leases;
+pub(crate) use state::free_with_and_without;
 pub use state::{ReservationState, effective_class, is_kept_at, leased_of_all, need, state, states};
 
 /// Format level from which on room is reserved.
@@ -113,6 +116,19 @@ pub fn make<R: Read>(
     Ok(Reply::Reservation(reservation))
 }
 
+/// As [`make`], for a user who reserves for itself.
+pub(crate) fn make_within_limit<R: Read>(
+    step: &mut Step<'_, R>,
+    new: &NewReservation,
+    rows: &[(VendorId, String, u64)],
+) -> Result<Reply, Stop> {
+    let reply = make(step, new, rows)?;
+    if let Reply::Reservation(reservation) = reply {
+        tenant_limits::reservations::check(step, reservation)?;
+    }
+    Ok(reply)
+}
+
 /// Refuses one more reservation of `owner` if there are too many; forgets one that ended, if there is no place else.
 fn make_place<R: Read>(step: &mut Step<'_, R>, owner: UserId) -> Result<(), Stop> {
     let all = query::reservations(step)?;
@@ -176,7 +192,8 @@ fn keep<R: Read>(
 /// Moves the end of a reservation; never to an earlier time.
 ///
 /// # Errors
-/// Refused when it is not `user`'s, has ended, or would last too long.
+/// Refused when it is not `user`'s, has ended, or would last too long; or, unless `user` is the root user, when its
+/// holder is over its limit.
 pub fn extend<R: Read>(
     step: &mut Step<'_, R>,
     user: UserId,
@@ -187,6 +204,9 @@ pub fn extend<R: Read>(
     let mut row = live(step, user, reservation)?;
     let later = until(step.at.cluster_time, life_ms)?;
     if later > row.until {
+        if user != ROOT_USER {
+            tenant_limits::reservations::check(step, reservation)?;
+        }
         row.until = later;
         row.ends = WallTime(now.0.saturating_add(life_ms));
     }

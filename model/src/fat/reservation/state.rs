@@ -103,6 +103,50 @@ pub fn leased_of_all(rows: &impl Read) -> Result<Vec<ReservedRoom>, StoreError> 
     Ok(all)
 }
 
+/// The space that is free for `class`, in bytes for each copy: as it is, and as it would be without the reservations `held`.
+/// Leases outside reservations count as free, because the leader recalls them when space is short.
+pub(crate) fn free_with_and_without(
+    rows: &impl Read,
+    class: &ClassRow,
+    held: &[ReservationRow],
+) -> Result<(u64, u64), StoreError> {
+    let mut taken = Vec::new();
+    for row in held {
+        for room in row.rooms.iter().cloned().chain(leased(rows, row)?.0) {
+            add(&mut taken, room);
+        }
+    }
+    let leased = leased_of_all(rows)?;
+    let mut spaces = Vec::new();
+    for (vendor, rooms) in query::vendors(rows)? {
+        let (mut free, mut free_without) = (0u64, 0u64);
+        for (device_class, room) in rooms {
+            let bytes_in = |all: &[ReservedRoom]| {
+                let is_here =
+                    |it: &&ReservedRoom| it.vendor == vendor.vendor && it.device_class == device_class;
+                all.iter().find(is_here).map_or(0, |it| it.bytes)
+            };
+            let unavailable = [room.used, room.erasing, room.reserved, bytes_in(&leased)];
+            let available = unavailable.into_iter().fold(room.capacity, u64::saturating_sub);
+            let usable = |bytes| {
+                let room = ReservedRoom {
+                    vendor: vendor.vendor,
+                    device_class: device_class.clone(),
+                    bytes,
+                };
+                is_kept_at(rows, class, &room)
+            };
+            free = free.saturating_add(usable(available)?);
+            free_without = free_without.saturating_add(usable(available.saturating_add(bytes_in(&taken)))?);
+        }
+        spaces.push((vendor, free, free_without));
+    }
+    Ok((
+        fits::room_per_copy(class, spaces.iter().map(|it| (placement::zone(&it.0), it.1))),
+        fits::room_per_copy(class, spaces.iter().map(|it| (placement::zone(&it.0), it.2))),
+    ))
+}
+
 /// How reservations stand: all, or those of one user, or one of them.
 ///
 /// # Errors

@@ -7,7 +7,7 @@ use crate::command::{Actor, BucketRef, Reply};
 use crate::ids::VersionId;
 use crate::limits::ROWS_PER_COMMAND;
 use crate::namespace::outbox::{self, Event};
-use crate::namespace::rows::{BucketRow, Content, LiveRow, Quota, VersionEntry, VersionRow};
+use crate::namespace::rows::{BucketRow, Content, LiveRow, VersionEntry, VersionRow};
 use crate::namespace::successor::Target;
 use crate::namespace::{FEATURES_LEVEL, bounds, keys, version};
 use crate::rejection::Rejection;
@@ -97,12 +97,7 @@ fn rename_one<R: Read>(
     let source = Target::find(step, bucket, &object.from)?;
     clear_keeping_content(step, source, &row)?.put_nothing(step)?;
 
-    // The bucket holds no more than before, so it may be beyond its quota.
-    let unlimited = BucketRow {
-        quota: Quota::default(),
-        ..bucket.clone()
-    };
-    let target = Target::find(step, &unlimited, &object.to)?;
+    let target = Target::find(step, bucket, &object.to)?.without_quotas();
     if target.live().map(|live| live.version) != object.replaces {
         return Err(Rejection::SourceChanged.into());
     }

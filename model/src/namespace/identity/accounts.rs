@@ -51,6 +51,14 @@ pub fn account(rows: &impl Read, name: &AccountName) -> Result<Option<AccountRow
     })
 }
 
+/// Rejects a command that names an account that does not exist.
+pub(in crate::namespace) fn require_account(rows: &impl Read, id: AccountId) -> Result<(), Stop> {
+    match account(rows, &AccountName::Id(id))? {
+        Some(_) => Ok(()),
+        None => Err(IdentityProblem::Missing(format!("account {id}")).into()),
+    }
+}
+
 /// All accounts, by number.
 pub(super) fn all(rows: &impl Read) -> Result<Vec<AccountRow>, StoreError> {
     let later = rows.rows::<AccountRow>(
@@ -118,6 +126,7 @@ pub(super) fn delete<R: Read>(step: &mut Step<'_, R>, account: AccountId) -> Res
     if ids.len() > quota::ENTITIES_PER_STEP {
         return Ok(IdentityReply::More);
     }
+    crate::namespace::tenant_limits::forget_account(step, account);
     for key in entries(&row).chain([keys::account(account)]) {
         step.delete(Column::Users, key);
     }

@@ -183,7 +183,7 @@ fn apply_by_kind<R: Read>(
         }
         (Detail::User(user), Change::DeleteKey(key)) => {
             user.keys.remove(key).ok_or_else(|| missing("access key", key))?;
-            step.delete(Column::Users, user_keys::access_key(key));
+            super::key_use::delete_key_rows(step, key);
         }
         (Detail::Role(role), Change::SetTrust(trust)) => role.trust.clone_from(trust),
         (

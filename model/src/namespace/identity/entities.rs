@@ -6,8 +6,10 @@ use super::{
 use crate::cluster_time::WallTime;
 use crate::fat::cluster;
 use crate::ids::UserId;
+use crate::namespace::LIMITS_LEVEL;
 use crate::namespace::keys as user_keys;
 use crate::namespace::rows::{AccessKeyRow, UserPolicy, UserRow};
+use crate::namespace::tenant_limits::{LimitScope, reservations};
 use crate::rejection::Rejection;
 use crate::step::{ReadRows, Step, Stop};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
@@ -40,6 +42,12 @@ pub fn find(
 /// Whether there is more to know of a user than its `UserRow` says.
 pub(in crate::namespace) fn is_managed(rows: &impl Read, user: UserId) -> Result<bool, StoreError> {
     Ok(rows.get(Column::Users, &keys::entity(user))?.is_some())
+}
+
+/// Whether the operator created this user in the first account. Only such users have no creation time.
+pub(in crate::namespace) fn is_operator_made(rows: &impl Read, user: UserId) -> Result<bool, StoreError> {
+    Ok(AccountId::of(user) == AccountId::FIRST
+        && outline(rows, user)?.is_some_and(|row| row.created == WallTime(0)))
 }
 
 /// An operator has deleted an access key.
@@ -149,9 +157,7 @@ pub(super) fn create<R: Read>(
     account: AccountId,
     new: &EntityRow,
 ) -> Result<EntityRow, Stop> {
-    if super::account(step, &super::AccountName::Id(account))?.is_none() {
-        return Err(IdentityProblem::Missing(format!("account {account}")).into());
-    }
+    super::require_account(step, account)?;
     if new.keys().next().is_some() || new.groups().next().is_some() {
         return Err(Rejection::Invalid("a new user with keys or groups".to_owned()).into());
     }
@@ -248,8 +254,13 @@ fn raise_versions<R: Read>(
 
 /// Deletes an entity that no other names, with all that is its own.
 pub(super) fn erase<R: Read>(step: &mut Step<'_, R>, row: &EntityRow) {
-    let access_keys = row.keys().map(|(key, _)| user_keys::access_key(key));
-    for key in access_keys.chain(keys::entries(row)).chain(actor_key(row)) {
+    for (access_key, _) in row.keys() {
+        super::key_use::delete_key_rows(step, access_key);
+    }
+    if step.level >= LIMITS_LEVEL && row.kind() == Kind::User {
+        reservations::forget(step, LimitScope::User(row.id));
+    }
+    for key in keys::entries(row).into_iter().chain(actor_key(row)) {
         step.delete(Column::Users, key);
     }
     step.delete(Column::Users, keys::entity(row.id));

@@ -74,6 +74,16 @@ pub(super) fn linked(account: AccountId, link: &Link) -> Bytes {
     join(&[b"Il", &account.0.to_be_bytes(), &target])
 }
 
+/// The prefix of the index entries of all links to managed policies.
+pub(super) fn policy_links(account: AccountId) -> Bytes {
+    join(&[b"Il", &account.0.to_be_bytes(), b"p"])
+}
+
+/// The `KeyUseRow` of an access key.
+pub(super) fn key_use(access_key: &str) -> Bytes {
+    join(&[b"Iu", access_key.as_bytes()])
+}
+
 /// All index entries that lead to an entity.
 pub(super) fn entries(row: &EntityRow) -> BTreeSet<Bytes> {
     if row.is_root() {

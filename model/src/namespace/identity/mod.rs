@@ -8,17 +8,21 @@ mod account_id;
 mod accounts;
 mod change;
 mod entities;
+pub(crate) mod key_use;
 pub(super) mod keys;
 mod numbers;
 mod query;
-mod quota;
+pub mod quota;
 mod rows;
+mod summary;
 
 pub use account_id::AccountId;
+pub(super) use accounts::require_account;
 pub use accounts::{AccountName, account};
 pub use change::{Change, OPERATOR_POLICY};
 pub use entities::find;
-pub(super) use entities::{forget_key, is_managed};
+pub(super) use entities::{forget_key, is_managed, is_operator_made};
+pub use key_use::{KEY_USES_PER_COMMAND, KeyUseRow};
 pub(crate) use query::answer;
 pub use query::{
     Entity, IdentityAnswer, IdentityQuery, Link, Listing, PAGE_ENTITIES_MAX, PolicyText, Rights,
@@ -28,6 +32,7 @@ pub use rows::{
     AccountRow, Detail, EntityRow, KeyState, Kind, PolicyDetail, PolicyName, PolicyVersion, ProviderDetail,
     ROOT_NAME, RoleDetail, UserDetail,
 };
+pub use summary::AccountSummary;
 
 use crate::cluster_time::WallTime;
 use crate::command::{Actor, Reply};

@@ -1,8 +1,8 @@
 //! Questions about accounts and entities.
 
 use super::{
-    AccountId, AccountName, AccountRow, Detail, EntityRow, Kind, POLICIES_PER_ENTITY, PolicyName, ROOT_NAME,
-    accounts, change, entities, keys,
+    AccountId, AccountName, AccountRow, AccountSummary, Detail, EntityRow, KeyUseRow, Kind,
+    POLICIES_PER_ENTITY, PolicyName, ROOT_NAME, accounts, change, entities, key_use, keys, summary,
 };
 use crate::ids::UserId;
 use crate::namespace::keys as user_keys;
@@ -69,12 +69,19 @@ pub enum IdentityQuery {
     },
     /// Answers `Count`: how many have this link.
     Count(AccountId, Link),
+    /// Returns `AccessKey`, for active and inactive keys. From format level 7 on, as all that follow.
+    AccessKey(String),
+    /// Returns `Summary`.
+    Summary(AccountId),
 }
 
 impl IdentityQuery {
     /// Whether it may wait behind listings. Those on which S3's requests wait do not.
     pub(crate) fn reads_many_rows(&self) -> bool {
-        !matches!(self, Self::Signer(_) | Self::Rights(..) | Self::Accounts(Some(_)))
+        !matches!(
+            self,
+            Self::Signer(_) | Self::Rights(..) | Self::Accounts(Some(_)) | Self::AccessKey(_)
+        )
     }
 }
 
@@ -168,6 +175,10 @@ pub enum IdentityAnswer {
     Page(Vec<Entity>, Option<Bytes>),
     /// So many.
     Count(u64),
+    /// The key's owner if the key is stored, and its last use, which is also known for the gateways' root keys.
+    AccessKey(Option<UserId>, Option<KeyUseRow>),
+    /// The numbers of an account's entities.
+    Summary(AccountSummary),
 }
 
 pub(crate) fn answer(rows: &impl Read, query: &IdentityQuery) -> Result<IdentityAnswer, StoreError> {
@@ -191,6 +202,10 @@ pub(crate) fn answer(rows: &impl Read, query: &IdentityQuery) -> Result<Identity
             limit,
         } => page(rows, *account, listing, path_prefix, from, *limit)?,
         IdentityQuery::Count(account, link) => IdentityAnswer::Count(count(rows, *account, link)?),
+        IdentityQuery::AccessKey(key) => {
+            IdentityAnswer::AccessKey(key_use::owner(rows, key)?, key_use::last(rows, key)?)
+        }
+        IdentityQuery::Summary(account) => IdentityAnswer::Summary(summary::summary(rows, *account)?),
     })
 }
 

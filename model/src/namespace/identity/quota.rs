@@ -17,26 +17,32 @@ pub const TAGS_PER_ENTITY: usize = 50;
 pub(super) const ACCOUNTS_MAX: usize = 10_000;
 /// Entities that one command deletes with their account.
 pub(super) const ENTITIES_PER_STEP: usize = 128;
-const GROUPS_PER_USER: usize = 10;
-const KEYS_PER_USER: usize = 2;
-const VERSIONS_PER_POLICY: usize = 5;
+/// Most groups of a user.
+pub const GROUPS_PER_USER: usize = 10;
+/// Most access keys of a user.
+pub const KEYS_PER_USER: usize = 2;
+/// Most versions of a managed policy.
+pub const VERSIONS_PER_POLICY: usize = 5;
 const CLIENT_IDS_PER_PROVIDER: usize = 100;
 const THUMBPRINTS_PER_PROVIDER: usize = 5;
 const PATH_BYTES_MAX: usize = 512;
 const DESCRIPTION_CHARACTERS_MAX: usize = 1000;
 const TAG_CHARACTERS_MAX: usize = 128 + 256;
-const MANAGED_CHARACTERS_MAX: usize = 6144;
-/// As far as Amazon raises it on request.
-const TRUST_CHARACTERS_MAX: usize = 4096;
+/// Most characters of a managed policy, without white space.
+pub const MANAGED_CHARACTERS_MAX: usize = 6144;
+/// Most characters of a trust policy: as far as Amazon raises it on request.
+pub const TRUST_CHARACTERS_MAX: usize = 4096;
 
 // One command raises the versions of all users and roles of an account; hence fewer users than Amazon's 5,000.
 const _: () = assert!(per_account(Kind::User) + per_account(Kind::Role) + 64 <= ROWS_PER_COMMAND);
 const _: () = assert!(
-    (ENTITIES_PER_STEP + 2) * (POLICIES_PER_ENTITY + GROUPS_PER_USER + KEYS_PER_USER + 5) <= ROWS_PER_COMMAND
+    (ENTITIES_PER_STEP + 2) * (POLICIES_PER_ENTITY + GROUPS_PER_USER + 2 * KEYS_PER_USER + 6)
+        <= ROWS_PER_COMMAND
 );
 
 /// Most entities of a kind in an account.
-pub(super) const fn per_account(kind: Kind) -> usize {
+#[must_use]
+pub const fn per_account(kind: Kind) -> usize {
     match kind {
         Kind::User => 3000,
         Kind::Role => 1000,
@@ -47,7 +53,8 @@ pub(super) const fn per_account(kind: Kind) -> usize {
 }
 
 /// Most characters of an entity's inline policies together, without white space.
-const fn inline_characters_max(kind: Kind) -> usize {
+#[must_use]
+pub const fn inline_characters_max(kind: Kind) -> usize {
     match kind {
         Kind::User => 2048,
         Kind::Group => 5120,

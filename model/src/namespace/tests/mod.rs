@@ -1,6 +1,7 @@
 //! Tests of the namespace, all through `decide`: each command is followed by a check of every invariant.
 
 mod access;
+mod account_quota;
 mod bounds;
 mod buckets;
 mod checkouts;

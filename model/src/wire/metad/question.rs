@@ -11,6 +11,7 @@ use crate::ids::{
     BucketId, CopyId, ManifestId, ReservationId, UploadId, UserId, VendorId, VersionId, VersionName,
 };
 use crate::namespace::FEATURES_LEVEL;
+use crate::namespace::LIMITS_LEVEL;
 use crate::namespace::encryption::{EncryptionAnswer, EncryptionQuery};
 use crate::namespace::features::BucketFeatures;
 use crate::namespace::grants::{GrantsAnswer, GrantsQuery};
@@ -22,6 +23,7 @@ use crate::namespace::rows::{
     AccessKeyRow, BucketDocumentKind, BucketRow, BucketUsageRow, Checksum, DeleteMarkerRow, Etag, Extent,
     LiveRow, ObjectPart, UploadRow, UploadRow3, UserRow, VersionRow,
 };
+use crate::namespace::tenant_limits::{LimitsAnswer, LimitsQuery};
 use crate::rejection::{Rejection, check_level};
 use crate::wire::metad::{CheckoutAnswer, PastPage, WhatIf, WouldBe};
 use bytes::Bytes;
@@ -217,6 +219,8 @@ pub enum Query {
     Outbox(OutboxQuery),
     /// Of access logs and inventories. Answers `Answer::Reports`. From format level 6 on.
     Reports(ReportsQuery),
+    /// About tenants' limits. Returns `Answer::Limits`. From format level 7 on.
+    Limits(LimitsQuery),
 }
 
 /// A bucket as gateways need to know it.
@@ -283,6 +287,9 @@ impl Query {
             | Self::LostObjects { .. }
             | Self::Past(_)
             | Self::Rooms => RESERVATION_LEVEL,
+            Self::Limits(_) | Self::Identity(IdentityQuery::AccessKey(_) | IdentityQuery::Summary(_)) => {
+                LIMITS_LEVEL
+            }
             Self::Identity(_)
             | Self::Grants(_)
             | Self::Encryption(_)
@@ -338,6 +345,7 @@ impl Query {
                 | Self::Lifecycle(_)
                 | Self::Outbox(_)
                 | Self::Reports(_)
+                | Self::Limits(LimitsQuery::AccountUsage | LimitsQuery::ReservationLimits)
         ) || matches!(self, Self::Usage(buckets) if buckets.len() > 1)
             || matches!(self, Self::Identity(asked) if asked.reads_many_rows())
             || matches!(self, Self::Encryption(asked) if asked.reads_many_rows())
@@ -545,6 +553,8 @@ pub enum Answer {
     Outbox(Box<OutboxAnswer>),
     /// Of access logs and inventories.
     Reports(Box<ReportsAnswer>),
+    /// About tenants' limits.
+    Limits(Box<LimitsAnswer>),
 }
 
 /// What there is under a key, or under a version's name.

@@ -2,8 +2,10 @@
 
 use super::Cluster;
 use ullage_model::command::{Reply, SessionCommand};
+use ullage_model::namespace::identity::AccountId;
 use ullage_model::namespace::keys;
 use ullage_model::namespace::rows::{BucketUsageRow, Quota};
+use ullage_model::namespace::tenant_limits::LimitsCommand;
 use ullage_model::step::ReadRows;
 use ullage_model::store::Column;
 
@@ -17,6 +19,9 @@ pub(super) struct Bounds {
 
 impl Cluster {
     pub(super) fn set_quota(&mut self, at: usize, quota: Quota) {
+        // A quota that is never reached still makes the invariants check the account's total after every command.
+        let of_account = LimitsCommand::SetAccountQuota(AccountId::FIRST, Some(u64::MAX));
+        self.submit(at, SessionCommand::Limits(Box::new(of_account)));
         let bucket = self.bucket.bucket;
         if self.submit(at, SessionCommand::SetBucketQuota { bucket, quota }) != Reply::Done {
             return;

@@ -1,4 +1,4 @@
-//! Accounts, and the keys of their root users.
+//! Accounts, their quotas, and the keys of their root users.
 
 use super::documents::document;
 use super::users::check_keys;
@@ -6,9 +6,12 @@ use crate::api::admin::Call;
 use crate::api::admin::error::{AdminError, Result};
 use crate::api::audit::{AUDIT, AuditLine};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use tracing::info;
 use ullage_model::limits::NAME_BYTES_MAX;
 use ullage_model::namespace::identity::{AccountId, AccountName, AccountRow, IdentityCommand, IdentityReply};
+use ullage_model::namespace::tenant_limits::LimitsCommand;
+use ullage_model::units;
 use zeroize::Zeroizing;
 
 /// An entry of `/v1/accounts`.
@@ -22,6 +25,25 @@ pub(super) struct Account {
     /// Of its root user, when that has just been set.
     #[serde(skip_serializing_if = "Option::is_none")]
     access_key: Option<String>,
+}
+
+/// An account with its usage.
+#[derive(Debug, Serialize)]
+pub(super) struct AccountWithUsage {
+    #[serde(flatten)]
+    account: Account,
+    /// Plaintext bytes of all versions and parts in its buckets; null until the upgrade to format level 7 is finalized.
+    bytes: Option<u64>,
+    quota_bytes: Option<u64>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewQuota {
+    account: String,
+    /// Null removes the quota.
+    #[serde(deserialize_with = "units::bytes")]
+    bytes: Option<u64>,
 }
 
 impl From<AccountRow> for Account {
@@ -60,14 +82,45 @@ struct NewRootKey {
 }
 
 /// All accounts.
-pub(super) async fn list(call: &Call) -> Result<Vec<Account>> {
-    Ok(call
-        .store
-        .all_accounts()
-        .await?
-        .into_iter()
-        .map(Account::from)
+pub(super) async fn list(call: &Call) -> Result<Vec<AccountWithUsage>> {
+    let usage = match call.store.has_limits().await? {
+        true => Some(usage(call).await?),
+        false => None,
+    };
+    let accounts = call.store.all_accounts().await?.into_iter();
+    Ok(accounts.map(|row| with_usage(row, usage.as_ref())).collect())
+}
+
+/// Sets or removes the quota for all buckets of an account together.
+pub(super) async fn set_quota(call: &Call) -> Result<AccountWithUsage> {
+    let NewQuota { account, bytes } = document(call)?;
+    let row = find(call, &account).await?;
+    let line = AuditLine::new(|outcome| {
+        info!(target: AUDIT, user = call.name, account, ?bytes, outcome, "account quota changed");
+    });
+    let command = LimitsCommand::SetAccountQuota(row.account, bytes);
+    let change = async { Ok(call.store.change_limits(command).await?) };
+    line.during(change, |error: &AdminError| error.code).await?;
+    Ok(with_usage(row, Some(&usage(call).await?)))
+}
+
+/// Stored bytes and quota, by account.
+type Usage = BTreeMap<AccountId, (u64, Option<u64>)>;
+
+async fn usage(call: &Call) -> Result<Usage> {
+    let all = call.store.account_usage().await?.into_iter();
+    Ok(all
+        .map(|(account, bytes, quota)| (account, (bytes, quota)))
         .collect())
+}
+
+fn with_usage(row: AccountRow, usage: Option<&Usage>) -> AccountWithUsage {
+    let own = usage.map(|all| all.get(&row.account).copied().unwrap_or_default());
+    AccountWithUsage {
+        account: row.into(),
+        bytes: own.map(|(bytes, _)| bytes),
+        quota_bytes: own.and_then(|(_, quota)| quota),
+    }
 }
 
 /// Makes an account with its root user.

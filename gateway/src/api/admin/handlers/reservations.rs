@@ -77,6 +77,7 @@ pub(super) async fn make(call: &Call) -> Result<Owned> {
         bytes: new.bytes,
         max_price: new.max_price,
         life_ms: new.seconds.saturating_mul(1000),
+        by_operator: call.caller.is_root(),
     };
     let made = reservations::make(&call.store, reserve).await?;
     Ok(owned(made, &names(call).await?))

@@ -161,6 +161,7 @@ fn of_rejection(rejection: &Rejection) -> S3Error {
         Rejection::Lifecycle(problem) => problem.into(),
         Rejection::Outbox(problem) => problem.into(),
         Rejection::Reports(problem) => problem.into(),
+        Rejection::Limit(problem) => problem.into(),
         Rejection::Lock(problem) => problem.into(),
         Rejection::Edit(problem) => problem.into(),
         Rejection::StaleSettings => s3_error(Error::StaleSettings),

@@ -39,6 +39,16 @@ impl Identity<'_> {
         }
     }
 
+    /// Records the use of a long-term key for GetAccessKeyLastUsed. Call it only after the signature was verified.
+    pub(crate) fn record_use(&self, shared: &ApiContext, store: &Store, service: &str) {
+        let (access_key, user) = match self {
+            Self::Root(keys) => (&keys.access_key, ROOT_USER),
+            Self::User(user) if user.terms().is_none() => (&user.access_key, user.row.user),
+            Self::User(_) => return,
+        };
+        store.record_key_use(access_key, user, service, &shared.region);
+    }
+
     /// Who asks, once the signature has held.
     pub(crate) fn caller(&self) -> Caller {
         match self {

@@ -1,29 +1,74 @@
-//! A look at a bucket's quota before a body is read. What counts is decided with the write; this only spares clients
-//! from sending what cannot be stored.
+//! An early check of the quotas of a bucket and its account, before a body is read. The command that stores the object makes
+//! the exact check; this only spares clients from sending what cannot be stored.
 
 use super::Call;
 use super::errors::s3_error;
-use crate::api::s3::error::{ErrorCode, Result};
+use crate::api::s3::error::{ErrorCode, Result, S3Error};
 use crate::data::get::ObjectName;
 use crate::data::settings::Bucket;
 use ullage_model::command::UploadRef;
 use ullage_model::ids::VersionName;
-use ullage_model::namespace::rows::Quota;
+use ullage_model::namespace::rows::{BucketUsageRow, Quota};
+use ullage_model::namespace::tenant_limits::LimitProblem;
+
+impl From<&LimitProblem> for S3Error {
+    fn from(problem: &LimitProblem) -> Self {
+        let code = match problem {
+            LimitProblem::AccountQuota => ErrorCode::QuotaExceeded,
+            LimitProblem::ReservedBytes { .. }
+            | LimitProblem::ReservedShare(_)
+            | LimitProblem::ReservedBeyondQuota(_) => ErrorCode::ReservationLimitExceeded,
+        };
+        Self::new(code, format!("Request rejected: {problem}."))
+    }
+}
+
+/// The quotas that a write might exceed.
+struct Quotas {
+    bucket: Quota,
+    /// The bytes that the account has left, if that is less than the write's size.
+    account_left: Option<u64>,
+}
+
+impl Quotas {
+    async fn of(call: &Call<'_>, bucket: &Bucket, bytes: Option<u64>) -> Result<Self> {
+        let shortage = call
+            .store
+            .directory()
+            .account_shortage(bucket.account(), bytes.unwrap_or(0));
+        Ok(Self {
+            bucket: bucket.quota,
+            account_left: shortage.await.map_err(s3_error)?,
+        })
+    }
+
+    fn check(&self, before: &BucketUsageRow, after: &BucketUsageRow) -> Result<()> {
+        if self.bucket.is_exceeded(before, after) {
+            return Err(ErrorCode::QuotaExceeded.into());
+        }
+        let added = after.held_bytes().saturating_sub(before.held_bytes());
+        if self.account_left.is_some_and(|left| added > left) {
+            return Err(S3Error::from(&LimitProblem::AccountQuota));
+        }
+        Ok(())
+    }
+}
 
 /// Refuses an object of `bytes` under `key` if it is plainly too much; of a body whose length is not known, the least
-/// it can be is enough. Buckets without a quota are not asked about.
+/// it can be is enough. The bucket's usage is only queried if a quota might be exceeded.
 ///
 /// # Errors
 /// QuotaExceeded.
 pub(crate) async fn check(call: &Call<'_>, bucket: &Bucket, key: &str, bytes: Option<u64>) -> Result<()> {
-    if bucket.quota == Quota::default() {
+    let quotas = Quotas::of(call, bucket, bytes).await?;
+    if bucket.quota == Quota::default() && quotas.account_left.is_none() {
         return Ok(());
     }
     let before = call.store.usage(bucket.bucket).await.map_err(s3_error)?;
     let mut after = before;
     after.bytes = after.bytes.saturating_add(bytes.unwrap_or(0));
     after.versions = after.versions.saturating_add(1);
-    if !bucket.quota.is_exceeded(&before, &after) {
+    if quotas.check(&before, &after).is_ok() {
         return Ok(());
     }
     if bucket.versioning.writes_null() {
@@ -40,7 +85,7 @@ pub(crate) async fn check(call: &Call<'_>, bucket: &Bucket, key: &str, bytes: Op
             after.versions = after.versions.saturating_sub(1);
         }
     }
-    refuse_beyond(bucket.quota.is_exceeded(&before, &after))
+    quotas.check(&before, &after)
 }
 
 /// The same for a part of `bytes`.
@@ -53,13 +98,14 @@ pub(crate) async fn check_part(
     (upload, number): (UploadRef, u32),
     bytes: Option<u64>,
 ) -> Result<()> {
-    if bucket.quota.bytes.is_none() {
+    let quotas = Quotas::of(call, bucket, bytes).await?;
+    if bucket.quota.bytes.is_none() && quotas.account_left.is_none() {
         return Ok(());
     }
     let before = call.store.usage(bucket.bucket).await.map_err(s3_error)?;
     let mut after = before;
     after.part_bytes = after.part_bytes.saturating_add(bytes.unwrap_or(0));
-    if !bucket.quota.is_exceeded(&before, &after) {
+    if quotas.check(&before, &after).is_ok() {
         return Ok(());
     }
     let parts = call.store.parts(upload, number.saturating_sub(1), 1).await;
@@ -67,13 +113,5 @@ pub(crate) async fn check_part(
     if let Some(replaced) = parts.iter().find(|part| part.number == number) {
         after.part_bytes = after.part_bytes.saturating_sub(replaced.bytes);
     }
-    refuse_beyond(bucket.quota.is_exceeded(&before, &after))
-}
-
-fn refuse_beyond(exceeded: bool) -> Result<()> {
-    if exceeded {
-        Err(ErrorCode::QuotaExceeded.into())
-    } else {
-        Ok(())
-    }
+    quotas.check(&before, &after)
 }

@@ -158,6 +158,7 @@ async fn signer(posted: &Posted<'_>, fields: &FormFields, bucket: &str) -> Resul
     let credential = Credential::of_form(fields, posted.realm)?;
     let identity = identify_signer(shared, posted.store, &credential).await?;
     let authenticated = credential.verify(identity.secret(), &shared.signing_keys)?;
+    identity.record_use(shared, posted.store, posted.realm.service);
     let policy = PostPolicy::parse(fields.require("policy")?)?;
     policy.check(fields, bucket, posted.now)?;
     Ok(Signer {

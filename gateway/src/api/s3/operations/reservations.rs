@@ -158,6 +158,7 @@ async fn create(call: &Call<'_>, wanted: &Wanted) -> Result<Reply> {
         bytes: wanted.bytes,
         max_price: wanted.max_price,
         life_ms: wanted.life_ms,
+        by_operator: call.caller.is_root(),
     };
     let made = reservations::make(call.store, reserve).await;
     made.map(|made| reservation(&made)).map_err(error)

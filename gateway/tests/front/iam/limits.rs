@@ -1,0 +1,218 @@
+//! Account quotas and reservation limits, and a tenant's attempts to get around them.
+
+use super::{Answer, Gateway, Keys, SECRET, account, allow, start};
+use crate::client::Client;
+use crate::notifications::admin;
+use serde_json::{Value, json};
+
+const LIMITS: &str = "/v1/reservation-limits";
+
+async fn set_quota(gateway: &Gateway, bytes: Value) -> Value {
+    let body = json!({"account": "acme", "bytes": bytes});
+    admin(gateway, "PUT", "/v1/accounts/quota", &body)
+        .await
+        .expect(200)
+        .json()
+}
+
+async fn set_limit(gateway: &Gateway, body: Value) -> Value {
+    admin(gateway, "PUT", LIMITS, &body).await.expect(200).json()
+}
+
+async fn reserve(who: &Keys, size: &str) -> Answer {
+    who.send(
+        "s3",
+        "POST",
+        &format!("/?ullage-reservation&size={size}&for=1h"),
+        "",
+    )
+    .await
+}
+
+async fn is_limited(who: &Keys, size: &str) -> String {
+    let answer = reserve(who, size).await;
+    answer.expect_error(403, "ReservationLimitExceeded");
+    answer.text()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_quota_covers_all_buckets_and_users_of_an_account() {
+    let (gateway, root) = start().await;
+    let (_, client) = account(&gateway, "acme").await;
+    let ann = Keys::new(&gateway, "acme", SECRET)
+        .user("ann", &[allow("s3:*", "*")])
+        .await;
+    client.send("PUT", "/first", &[], b"").await.expect(200);
+    client.send("PUT", "/first/a", &[], b"123456").await.expect(200);
+    let set = set_quota(&gateway, json!(10)).await;
+    assert_eq!((&set["bytes"], &set["quota_bytes"]), (&json!(6), &json!(10)));
+
+    assert_eq!(ann.put("/second").await, 200);
+    let rejected = ann.send("s3", "PUT", "/second/b", "12345").await;
+    rejected.expect_error(403, "QuotaExceeded");
+    assert!(
+        rejected.text().contains("ullage admin account quota"),
+        "{}",
+        rejected.text()
+    );
+    ann.send("s3", "PUT", "/second/b", "1234").await.expect(200);
+    root.send("s3", "PUT", "/cellar/other", "another account")
+        .await
+        .expect(200);
+
+    // A conditional write skips the early check, so the command rejects it.
+    for (target, header, body) in [
+        ("/first/c", ("if-none-match", "*"), "1"),
+        ("/first/a", ("x-amz-write-offset-bytes", "6"), "1"),
+        ("/first/c", ("x-amz-copy-source", "/second/b"), ""),
+    ] {
+        let answer = client.send("PUT", target, &[header], body.as_bytes()).await;
+        answer.expect_error(403, "QuotaExceeded");
+    }
+    let head = client.head("PUT", "/first/large", &[("expect", "100-continue")], 1 << 30);
+    let early = client
+        .raw(head.as_bytes(), false)
+        .await
+        .expect("a response before the body");
+    early.expect_error(403, "QuotaExceeded");
+
+    // Above a lowered quota, what adds no bytes still works.
+    set_quota(&gateway, json!(5)).await;
+    client.send("PUT", "/first/a", &[], b"654321").await.expect(200);
+    client
+        .send(
+            "PUT",
+            "/first/z?renameObject",
+            &[("x-amz-rename-source", "a")],
+            b"",
+        )
+        .await
+        .expect(200);
+    client.send("DELETE", "/first/z", &[], b"").await.expect(204);
+    client.send("PUT", "/first/a", &[], b"1").await.expect(200);
+    let listed = admin(&gateway, "GET", "/v1/accounts", &Value::Null)
+        .await
+        .expect(200)
+        .json();
+    assert_eq!(
+        (&listed[0]["bytes"], &listed[1]["bytes"]),
+        (&json!(15), &json!(5))
+    );
+
+    assert_eq!(set_quota(&gateway, Value::Null).await["quota_bytes"], Value::Null);
+    client.send("PUT", "/first/c", &[], b"123456").await.expect(200);
+    gateway.metad.check_invariants();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn creating_users_does_not_raise_a_reservation_limit() {
+    let (gateway, root) = start().await;
+    account(&gateway, "acme").await;
+    let acme = Keys::new(&gateway, "acme", SECRET);
+    let everything = [allow("s3:*", "*")];
+    let listed = admin(&gateway, "GET", LIMITS, &Value::Null)
+        .await
+        .expect(200)
+        .json();
+    assert_eq!(
+        (&listed[0]["scope"], &listed[0]["share"]),
+        (&json!("default"), &json!(0.5))
+    );
+    set_limit(&gateway, json!({"limit": "10MiB"})).await;
+
+    for creator in [&acme, &root] {
+        let (ann, bob) = (
+            creator.user("ann", &everything).await,
+            creator.user("bob", &everything).await,
+        );
+        reserve(&ann, "8MiB").await.expect(200);
+        let message = is_limited(&bob, "3MiB").await;
+        assert!(
+            message.contains("11 MiB") && message.contains("10 MiB"),
+            "{message}"
+        );
+    }
+
+    // A user whom the operator created has a limit of its own, and the operator has none.
+    let user = json!({"name": "cy", "access_key": "cyril", "secret_key": SECRET, "policy": "readwrite"});
+    admin(&gateway, "POST", "/v1/users", &user).await.expect(200);
+    let cy = Keys::new(&gateway, "cyril", SECRET);
+    reserve(&cy, "10MiB").await.expect(200);
+    is_limited(&cy, "1").await;
+    let for_cy = json!({"bytes": "20MiB", "seconds": 60, "user": "cy"});
+    admin(&gateway, "POST", "/v1/reservations", &for_cy)
+        .await
+        .expect(200);
+    reserve(&root, "20MiB").await.expect(200);
+    is_limited(&root.gets("GetSessionToken").await, "20MiB").await;
+
+    set_limit(&gateway, json!({"user": "cy", "limit": "none"})).await;
+    reserve(&cy, "1").await.expect(200);
+    let listed = set_limit(&gateway, json!({"account": "acme", "limit": "1GiB"})).await;
+    assert_eq!(
+        (&listed[1]["name"], &listed[2]["name"]),
+        (&json!("acme"), &json!("cy"))
+    );
+    reserve(&acme, "3MiB").await.expect(200);
+    set_quota(&gateway, json!("12MiB")).await;
+    assert!(
+        is_limited(&acme, "2MiB")
+            .await
+            .contains("storage quota of 12 MiB")
+    );
+    set_limit(&gateway, json!({"user": "cy", "limit": "inherit"})).await;
+    is_limited(&cy, "1").await;
+
+    // An account's limits are deleted with it.
+    set_limit(&gateway, json!({"user": "000000000001/ann", "limit": "5%"})).await;
+    admin(&gateway, "DELETE", "/v1/accounts?account=acme", &Value::Null)
+        .await
+        .expect(200);
+    let listed = admin(&gateway, "GET", LIMITS, &Value::Null).await.json();
+    assert_eq!(listed.as_array().map(Vec::len), Some(1), "{listed}");
+    gateway.metad.check_invariants();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn limits_are_set_by_the_operator_alone_and_validated() {
+    let gateway = Gateway::start().await;
+    gateway.metad.raise_to(6);
+    account(&gateway, "acme").await;
+    let (quota, limit) = (json!({"account": "acme", "bytes": 1}), json!({"limit": "1GiB"}));
+    let tenant = Client::new(gateway.admin, "ullage", "acme", SECRET);
+    for (path, body) in [("/v1/accounts/quota", &quota), (LIMITS, &limit)] {
+        tenant
+            .send("PUT", path, &[], body.to_string().as_bytes())
+            .await
+            .expect(403);
+        let early = admin(&gateway, "PUT", path, body).await.expect(400);
+        assert!(early.text().contains("upgrade finalize"), "{}", early.text());
+    }
+    let accounts = admin(&gateway, "GET", "/v1/accounts", &Value::Null)
+        .await
+        .expect(200);
+    assert_eq!(accounts.json()[1]["bytes"], Value::Null);
+
+    gateway.metad.finalize_upgrade();
+    let listed = admin(&gateway, "GET", LIMITS, &Value::Null).await.expect(200);
+    assert_eq!(listed.json()[0]["limit"], "none");
+    for (path, body, status) in [
+        (LIMITS, json!({"limit": "101%"}), 400),
+        (LIMITS, json!({"limit": "plenty"}), 400),
+        (LIMITS, json!({"limit": "inherit"}), 400),
+        (
+            LIMITS,
+            json!({"limit": "1", "account": "acme", "user": "ann"}),
+            400,
+        ),
+        (LIMITS, json!({"limit": "1", "user": "nobody"}), 404),
+        ("/v1/accounts/quota", json!({"account": "acme"}), 400),
+        (
+            "/v1/accounts/quota",
+            json!({"account": "nobody", "bytes": 1}),
+            404,
+        ),
+    ] {
+        admin(&gateway, "PUT", path, &body).await.expect(status);
+    }
+}

@@ -1,0 +1,85 @@
+//! When each access key was last used. Gateways collect uses in memory and report them in batches, at most once per key and
+//! interval, so a request writes nothing.
+
+use super::keys;
+use crate::cluster_time::WallTime;
+use crate::codec::versioned;
+use crate::command::Reply;
+use crate::ids::UserId;
+use crate::namespace::rows::{AccessKeyRow, ROOT_USER};
+use crate::namespace::{LIMITS_LEVEL, bounds, keys as user_keys};
+use crate::rejection::Rejection;
+use crate::step::{ReadRows, Step, Stop};
+use crate::store::{Column, KeyRange, Read, StoreError};
+use serde::{Deserialize, Serialize};
+
+/// Most uses in one command.
+pub const KEY_USES_PER_COMMAND: usize = 128;
+/// A stored time that is further ahead of a new report than this came from a wrong clock, and is replaced. In ms.
+const CLOCK_SKEW_MAX_MS: u64 = 24 * 3_600_000;
+
+/// One use of an access key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyUseRow {
+    /// The key's owner at that time: a deleted key's name can be given to another user.
+    pub user: UserId,
+    /// By the gateway's clock.
+    pub time: WallTime,
+    /// The service that the request was signed for, such as `s3`.
+    pub service: String,
+    /// The gateway's region.
+    pub region: String,
+}
+
+versioned!(KeyUseRow);
+
+/// Stores the uses of keys that still exist. The root keys are a setting of the gateways, and have no row to compare with.
+pub(crate) fn record<R: Read>(step: &mut Step<'_, R>, uses: &[(String, KeyUseRow)]) -> Result<Reply, Stop> {
+    if uses.len() > KEY_USES_PER_COMMAND {
+        return Err(
+            Rejection::Invalid(format!("more than {KEY_USES_PER_COMMAND} uses of access keys")).into(),
+        );
+    }
+    for (access_key, used) in uses {
+        bounds::check_name("access key", access_key)?;
+        bounds::check_name("service", &used.service)?;
+        bounds::check_name("region", &used.region)?;
+        let is_outdated = last(step, access_key)?.is_some_and(|stored| {
+            stored.user == used.user
+                && (1..CLOCK_SKEW_MAX_MS).contains(&stored.time.0.saturating_sub(used.time.0))
+        });
+        if !is_outdated && (used.user == ROOT_USER || owner(step, access_key)? == Some(used.user)) {
+            step.put(Column::Users, keys::key_use(access_key), used);
+        }
+    }
+    Ok(Reply::Done)
+}
+
+pub(super) fn owner(rows: &impl Read, access_key: &str) -> Result<Option<UserId>, StoreError> {
+    let row: Option<AccessKeyRow> = rows.row(Column::Users, &user_keys::access_key(access_key))?;
+    Ok(row.map(|row| row.user))
+}
+
+pub(super) fn last(rows: &impl Read, access_key: &str) -> Result<Option<KeyUseRow>, StoreError> {
+    rows.row(Column::Users, &keys::key_use(access_key))
+}
+
+/// Deletes an access key's row, and the record of its last use.
+pub(in crate::namespace) fn delete_key_rows<R: Read>(step: &mut Step<'_, R>, access_key: &str) {
+    step.delete(Column::Users, user_keys::access_key(access_key));
+    if step.level >= LIMITS_LEVEL {
+        step.delete(Column::Users, keys::key_use(access_key));
+    }
+}
+
+pub(crate) fn check_invariants(rows: &impl Read) -> Result<(), StoreError> {
+    let prefix = keys::key_use("");
+    for (key, used) in rows.rows::<KeyUseRow>(Column::Users, &KeyRange::prefix(&prefix), usize::MAX)? {
+        let access_key = String::from_utf8_lossy(&key[prefix.len()..]);
+        if used.user != ROOT_USER && owner(rows, &access_key)? != Some(used.user) {
+            let what = format!("the last use of the deleted access key {access_key} is still stored");
+            return Err(StoreError::Inconsistent(what));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,205 @@
+//! The limit for the space that users reserve for themselves.
+//!
+//! A limit applies to a *holder*. A user is its own holder if the operator created it in the first account, or gave it a limit.
+//! All other users and roles share the limit of their account, so that creating more of them gains a tenant nothing. A holder
+//! without a limit of its own has the store's default.
+//!
+//! The default of a new store is a share of the *free* space: a share of the capacity would still let one user take all that
+//! is left of a store that is mostly full. Limits are checked when a user makes or extends a reservation, so lowering one
+//! ends nothing early.
+
+use super::{LimitProblem, storage};
+use crate::codec::versioned;
+use crate::fat::query;
+use crate::fat::reservation::{self, RESERVATION_LEVEL};
+use crate::fat::rows::ReservationRow;
+use crate::ids::{ReservationId, UserId};
+use crate::namespace::identity::{self, AccountId, AccountName};
+use crate::namespace::{LIMITS_LEVEL, keys};
+use crate::rejection::{Rejection, ReservationProblem};
+use crate::step::{ReadRows, Step, Stop};
+use crate::store::{Column, KeyRange, Read, StoreError};
+use crate::units::{PARTS, in_words, parse_bytes, parse_share, percent};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::str::FromStr;
+
+/// Prefix of the rows in `Column::Users`.
+const LIMITS: &[u8] = b"Qr";
+/// The default of a new store. Replicas must agree on it, so changing it needs a new format level.
+const NEW_STORE_DEFAULT: ReservationLimit = ReservationLimit::ShareOfFree(PARTS / 2);
+
+/// How much the active reservations of one holder may take together.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReservationLimit {
+    /// All free space.
+    Unlimited,
+    /// The sum of their sizes, in plaintext bytes, used or not.
+    Bytes(u64),
+    /// Parts per million of the space that would be free without them.
+    ShareOfFree(u32),
+}
+
+impl FromStr for ReservationLimit {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text.trim() {
+            none if none.eq_ignore_ascii_case("none") => Ok(Self::Unlimited),
+            share if share.ends_with('%') => parse_share(share).map(Self::ShareOfFree),
+            size => parse_bytes(size).map(Self::Bytes),
+        }
+        .map_err(|error| {
+            format!("{error}; a reservation limit is a size (2TiB), a share of the free space (25%), or none")
+        })
+    }
+}
+
+impl fmt::Display for ReservationLimit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Unlimited => f.write_str("none"),
+            Self::Bytes(bytes) => f.write_str(&in_words(bytes)),
+            Self::ShareOfFree(parts) => write!(f, "{} of the free space", percent(parts)),
+        }
+    }
+}
+
+/// What a reservation limit applies to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LimitScope {
+    /// Each holder that has no limit of its own.
+    Default,
+    /// The users and roles of an account that are not their own holders, together.
+    Account(AccountId),
+    /// One user.
+    User(UserId),
+}
+
+/// A limit that is set.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReservationLimitRow {
+    /// What it applies to.
+    pub scope: LimitScope,
+    /// How much may be reserved.
+    pub limit: ReservationLimit,
+}
+
+versioned!(ReservationLimitRow);
+
+fn key(scope: LimitScope) -> Bytes {
+    match scope {
+        LimitScope::Default => Bytes::from_static(LIMITS),
+        LimitScope::Account(account) => [LIMITS, b"a", &account.0.to_be_bytes()].concat().into(),
+        LimitScope::User(user) => [LIMITS, b"u", &user.0.to_be_bytes()].concat().into(),
+    }
+}
+
+fn get(rows: &impl Read, scope: LimitScope) -> Result<Option<ReservationLimit>, StoreError> {
+    let row: Option<ReservationLimitRow> = rows.row(Column::Users, &key(scope))?;
+    Ok(row.map(|row| row.limit))
+}
+
+fn put<R: Read>(step: &mut Step<'_, R>, scope: LimitScope, limit: ReservationLimit) {
+    step.put(Column::Users, key(scope), &ReservationLimitRow { scope, limit });
+}
+
+pub(crate) fn forget<R: Read>(step: &mut Step<'_, R>, scope: LimitScope) {
+    step.delete(Column::Users, key(scope));
+}
+
+pub(super) fn all(rows: &impl Read) -> Result<Vec<(LimitScope, ReservationLimit)>, StoreError> {
+    let found = rows.rows::<ReservationLimitRow>(Column::Users, &KeyRange::prefix(LIMITS), usize::MAX)?;
+    Ok(found.into_iter().map(|(_, row)| (row.scope, row.limit)).collect())
+}
+
+pub(super) fn set<R: Read>(
+    step: &mut Step<'_, R>,
+    scope: LimitScope,
+    limit: Option<ReservationLimit>,
+) -> Result<(), Stop> {
+    match scope {
+        LimitScope::Default => {}
+        LimitScope::Account(account) => identity::require_account(step, account)?,
+        LimitScope::User(user) => {
+            step.get(Column::Users, &keys::user(user))?
+                .ok_or(Rejection::NoSuchUser)?;
+        }
+    }
+    match limit {
+        Some(limit) => put(step, scope, limit),
+        None => forget(step, scope),
+    }
+    Ok(())
+}
+
+/// Sets the default when the format level rises `from` one that had no reservations, as that of every new store does. A store
+/// whose users could already reserve stays unlimited.
+pub(crate) fn set_first_default<R: Read>(step: &mut Step<'_, R>, from: u32, to: u32) {
+    if from < RESERVATION_LEVEL && to >= LIMITS_LEVEL {
+        put(step, LimitScope::Default, NEW_STORE_DEFAULT);
+    }
+}
+
+fn holder(rows: &impl Read, user: UserId) -> Result<LimitScope, StoreError> {
+    let own = LimitScope::User(user);
+    if get(rows, own)?.is_some() || identity::is_operator_made(rows, user)? {
+        return Ok(own);
+    }
+    Ok(LimitScope::Account(AccountId::of(user)))
+}
+
+/// Rejects the command that has just made or extended `reservation` if its holder is now over a limit.
+pub(crate) fn check<R: Read>(step: &Step<'_, R>, reservation: ReservationId) -> Result<(), Stop> {
+    if step.level < LIMITS_LEVEL {
+        return Ok(());
+    }
+    let row = query::reservation(step, reservation)?;
+    let row = row.ok_or_else(|| ReservationProblem::Unknown.of(reservation))?;
+    let (scope, account) = (holder(step, row.owner)?, AccountId::of(row.owner));
+    let mut held: Vec<ReservationRow> = Vec::new();
+    for other in query::reservations(step)? {
+        if other.ended.is_none()
+            && AccountId::of(other.owner) == account
+            && holder(step, other.owner)? == scope
+        {
+            held.push(other);
+        }
+    }
+    let total = held.iter().fold(0u64, |sum, it| sum.saturating_add(it.bytes));
+    if let Some(quota) = storage::quota(step, account)?.filter(|it| total > it.quota) {
+        return Err(LimitProblem::ReservedBeyondQuota(quota.quota).into());
+    }
+    match get(step, scope)?.or(get(step, LimitScope::Default)?) {
+        Some(ReservationLimit::Bytes(limit)) if total > limit => {
+            Err(LimitProblem::ReservedBytes { total, limit }.into())
+        }
+        Some(ReservationLimit::ShareOfFree(parts)) => {
+            let class = reservation::effective_class(step, &row)?;
+            let class = class.ok_or_else(|| Rejection::NoSuchClass(row.class.clone()))?;
+            let (free, free_without) = reservation::free_with_and_without(step, &class, &held)?;
+            let taken = u128::from(free_without.saturating_sub(free));
+            if taken * u128::from(PARTS) > u128::from(free_without) * u128::from(parts) {
+                return Err(LimitProblem::ReservedShare(parts).into());
+            }
+            Ok(())
+        }
+        Some(ReservationLimit::Bytes(_) | ReservationLimit::Unlimited) | None => Ok(()),
+    }
+}
+
+pub(super) fn check_invariants(rows: &impl Read) -> Result<(), StoreError> {
+    for (scope, _) in all(rows)? {
+        let exists = match scope {
+            LimitScope::Default => true,
+            LimitScope::Account(account) => identity::account(rows, &AccountName::Id(account))?.is_some(),
+            LimitScope::User(user) => rows.get(Column::Users, &keys::user(user))?.is_some(),
+        };
+        if !exists {
+            let what = format!("{scope:?} does not exist and has a reservation limit");
+            return Err(StoreError::Inconsistent(what));
+        }
+    }
+    Ok(())
+}

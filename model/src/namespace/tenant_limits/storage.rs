@@ -1,0 +1,154 @@
+//! The quota for all buckets of an account together. Bytes count for the account that owns the bucket, whoever wrote them.
+//!
+//! Only an account with a quota has a running total. Setting the quota adds up its buckets once, and from then on every
+//! change of a bucket's usage updates the total in the same command. So an upgrade migrates nothing, and a write costs the
+//! same however many buckets the account has.
+
+use super::LimitProblem;
+use crate::codec::versioned;
+use crate::ids::BucketId;
+use crate::namespace::identity::{self, AccountId};
+use crate::namespace::rows::{BucketRow, BucketUsageRow};
+use crate::namespace::{LIMITS_LEVEL, keys};
+use crate::step::{ReadRows, Step, Stop};
+use crate::store::{Column, KeyRange, Read, StoreError};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// Prefix of the rows in `Column::Buckets`; the account's number follows.
+const QUOTAS: &[u8] = b"Qa";
+
+/// An account's quota and its running total.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AccountQuotaRow {
+    /// The account that it applies to.
+    pub account: AccountId,
+    /// The limit, in plaintext bytes.
+    pub quota: u64,
+    /// The sum of `BucketUsageRow::held_bytes` over its buckets. Each of them may hold 2^60 bytes.
+    pub stored: u128,
+}
+
+versioned!(AccountQuotaRow);
+
+impl AccountQuotaRow {
+    /// The bytes that can still be added.
+    #[must_use]
+    pub fn available(&self) -> u64 {
+        self.quota.saturating_sub(saturated(self.stored))
+    }
+}
+
+fn key(account: AccountId) -> Bytes {
+    [QUOTAS, &account.0.to_be_bytes()].concat().into()
+}
+
+fn saturated(bytes: u128) -> u64 {
+    u64::try_from(bytes).unwrap_or(u64::MAX)
+}
+
+pub(super) fn quota(rows: &impl Read, account: AccountId) -> Result<Option<AccountQuotaRow>, StoreError> {
+    rows.row(Column::Buckets, &key(account))
+}
+
+fn quotas(rows: &impl Read) -> Result<Vec<AccountQuotaRow>, StoreError> {
+    let found = rows.rows(Column::Buckets, &KeyRange::prefix(QUOTAS), usize::MAX)?;
+    Ok(found.into_iter().map(|(_, row)| row).collect())
+}
+
+/// Adds up the buckets of each account.
+fn totals(rows: &impl Read) -> Result<BTreeMap<AccountId, u128>, StoreError> {
+    let mut totals = BTreeMap::new();
+    for (_, bucket) in
+        rows.rows::<BucketRow>(Column::Buckets, &KeyRange::prefix(keys::BUCKETS), usize::MAX)?
+    {
+        let usage: Option<BucketUsageRow> = rows.row(Column::Buckets, &keys::bucket_usage(bucket.bucket))?;
+        *totals.entry(bucket.account()).or_default() += u128::from(usage.unwrap_or_default().held_bytes());
+    }
+    Ok(totals)
+}
+
+pub(super) fn usage(rows: &impl Read) -> Result<Vec<(AccountId, u64, Option<u64>)>, StoreError> {
+    let mut all = BTreeMap::new();
+    for (account, stored) in totals(rows)? {
+        all.insert(account, (account, saturated(stored), None));
+    }
+    for row in quotas(rows)? {
+        all.insert(row.account, (row.account, saturated(row.stored), Some(row.quota)));
+    }
+    Ok(all.into_values().collect())
+}
+
+/// Sets or removes a quota. An account that already holds more keeps its data.
+pub(super) fn set<R: Read>(
+    step: &mut Step<'_, R>,
+    account: AccountId,
+    bytes: Option<u64>,
+) -> Result<(), Stop> {
+    identity::require_account(step, account)?;
+    let Some(bytes) = bytes else {
+        forget(step, account);
+        return Ok(());
+    };
+    let stored = match quota(step, account)? {
+        Some(row) => row.stored,
+        None => totals(step)?.remove(&account).unwrap_or(0),
+    };
+    let row = AccountQuotaRow {
+        account,
+        quota: bytes,
+        stored,
+    };
+    step.put(Column::Buckets, key(account), &row);
+    Ok(())
+}
+
+pub(super) fn forget<R: Read>(step: &mut Step<'_, R>, account: AccountId) {
+    step.delete(Column::Buckets, key(account));
+}
+
+/// Updates the total of the bucket's account, if it has one, after the bucket went from `before` to `after` bytes.
+pub(crate) fn count<R: Read>(
+    step: &mut Step<'_, R>,
+    bucket: BucketId,
+    before: u64,
+    after: u64,
+) -> Result<(), StoreError> {
+    if step.level < LIMITS_LEVEL || before == after {
+        return Ok(());
+    }
+    let inconsistent =
+        || StoreError::Inconsistent(format!("the usage of the account of {bucket} does not add up"));
+    let row: Option<BucketRow> = step.row(Column::Buckets, &keys::bucket(bucket))?;
+    let account = row.ok_or_else(inconsistent)?.account();
+    if let Some(mut row) = quota(step, account)? {
+        let without = row.stored.checked_sub(before.into()).ok_or_else(inconsistent)?;
+        row.stored = without + u128::from(after);
+        step.put(Column::Buckets, key(account), &row);
+    }
+    Ok(())
+}
+
+/// Rejects a write that added bytes, which are already counted, if the account is now over its quota.
+pub(crate) fn check<R: Read>(step: &Step<'_, R>, account: AccountId) -> Result<(), Stop> {
+    if step.level >= LIMITS_LEVEL
+        && quota(step, account)?.is_some_and(|row| row.stored > u128::from(row.quota))
+    {
+        return Err(LimitProblem::AccountQuota.into());
+    }
+    Ok(())
+}
+
+pub(super) fn check_invariants(rows: &impl Read) -> Result<(), StoreError> {
+    let totals = totals(rows)?;
+    for row in quotas(rows)? {
+        let counted = totals.get(&row.account).copied().unwrap_or(0);
+        let exists = identity::account(rows, &identity::AccountName::Id(row.account))?.is_some();
+        if row.stored != counted || !exists {
+            let what = format!("{row:?} has no account, or its buckets hold {counted} bytes");
+            return Err(StoreError::Inconsistent(what));
+        }
+    }
+    Ok(())
+}
