@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio::net::TcpListener;
+use ullage_gateway::api::s3::checksum::{Checksum, ChecksumAlgorithm};
 
 pub(super) const VERSIONING: &str =
     "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
@@ -171,6 +172,33 @@ async fn start(queue_limit: u64) -> (Gateway, Webhook) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn deleting_a_missing_key_is_an_event_from_format_level_7_on() {
+    let gateway = Gateway::start().await;
+    gateway.metad.raise_to(6);
+    assert!(gateway.store.has_identities().await.unwrap());
+    let hook = Webhook::start(&gateway, 100).await;
+    s3(&gateway, "PUT", "/first", "").await.expect(200);
+    notify(&gateway, &rule("hook", WRITES, &[])).await.expect(200);
+    s3(&gateway, "DELETE", "/first/early", "").await.expect(204);
+
+    gateway.metad.finalize_upgrade();
+    s3(&gateway, "DELETE", "/first/one", "").await.expect(204);
+    let body = b"<Delete><Object><Key>two</Key></Object><Object><Key>three</Key></Object></Delete>";
+    let checksum = Checksum::of(ChecksumAlgorithm::Crc32, body).to_base64();
+    let headers = [("x-amz-checksum-crc32", checksum.as_str())];
+    gateway
+        .client()
+        .send("POST", "/first?delete", &headers, body)
+        .await
+        .expect(200);
+    becomes(&gateway, "hook", "idle").await;
+    assert!(hook.events("early").is_empty());
+    for key in ["one", "two", "three"] {
+        assert_eq!(hook.events(key), ["ObjectRemoved:Delete"], "{key}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn every_change_is_told_once_and_in_order_and_nothing_else_is() {
     let (gateway, hook) = start(100).await;
     let client = gateway.client();
@@ -231,6 +259,7 @@ async fn every_change_is_told_once_and_in_order_and_nothing_else_is() {
     assert_eq!(
         hook.events("k"),
         [
+            "ObjectRemoved:Delete",
             "ObjectCreated:Put",
             "ObjectCreated:Post",
             "ObjectCreated:Copy",
@@ -260,7 +289,7 @@ async fn every_change_is_told_once_and_in_order_and_nothing_else_is() {
         ("/s3/object/eTag", json!("827ccb0eea8a706c4c34a16891f84e7b")),
         ("/s3/object/versionId", json!(version)),
     ] {
-        assert_eq!(records[0].pointer(field), Some(&expected), "{field}");
+        assert_eq!(records[1].pointer(field), Some(&expected), "{field}");
     }
     let heard = hook.heard.lock().unwrap();
     assert!(

@@ -9,7 +9,7 @@ use crate::fat;
 use crate::ids::{UserId, VersionName};
 use crate::namespace::lock::{LockChange, LockCommand};
 use crate::namespace::rows::{BucketRow, VersionEntry};
-use crate::namespace::{FEATURES_LEVEL, version};
+use crate::namespace::{FEATURES_LEVEL, LIMITS_LEVEL, version};
 use crate::rejection::Rejection;
 use crate::step::{Step, Stop};
 use crate::store::Read;
@@ -126,11 +126,12 @@ pub(crate) fn after<R: Read>(
         // An upload that was complete already.
         Reply::Stored { version, .. } if version.order != step.at.index => return Ok(()),
         Reply::Stored { name, .. } | Reply::Changed { name, .. } => name,
+        // From level 7 on, every successful delete is an event, even if there was nothing to delete.
         Reply::Deleted {
             existed,
             version,
             delete_marker,
-        } if existed || delete_marker => version,
+        } if existed || delete_marker || step.level >= LIMITS_LEVEL => version,
         _ => return Ok(()),
     };
     let (bucket, actor, key, now, event) = match command {
