@@ -11,6 +11,14 @@ use ullage_integration::sign::{Credentials, Signer, ToSign};
 use ullage_integration::{seed, settle};
 
 const EMPTY_SHA256: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
+const DOCUMENT: &str = "
+limits:
+  reservations: 12.5%
+  accounts:
+    000000000001: {quota: 1MiB, reservations: 1073741824}
+  users:
+    000000000001/ann: {reservations: none}
+";
 const OBJECT_BYTES: u64 = 9000;
 const OBJECTS_THAT_FIT: usize = 3;
 
@@ -173,7 +181,22 @@ async fn a_tenant_cannot_take_all_space() -> anyhow::Result<()> {
     }
     ensure_rejected(&put(&clients[0], 8).await?, "QuotaExceeded")?;
     ensure!(admin.run(&["reserve", "limit"])?.contains("90 %"));
+
+    let document = tempfile::NamedTempFile::new()?;
+    std::fs::write(&document, DOCUMENT)?;
+    let apply = [
+        "apply",
+        document.path().to_str().context("a path that is not UTF-8")?,
+    ];
+    admin.run(&apply)?;
+    ensure!(admin.run(&apply)?.contains("Nothing to change"));
+    let limits = admin.run(&["reserve", "limit"])?;
+    for limit in ["12.5 %", "1.0 GiB", "000000000001/ann  none"] {
+        ensure!(limits.contains(limit), "{limits}");
+    }
+    ensure!(admin.run(&["account", "list"])?.contains("1048576"));
     admin.run(&["account", "quota", "acme", "--none"])?;
+    ensure!(!admin.run(&["account", "list"])?.contains("1048576"));
     settle::until(settle::deadline(), async || {
         put(&clients[1], 8).await?.expect(200)
     })

@@ -1,6 +1,7 @@
 //! The document that `ullage admin apply` takes: what it may say, and that it is sound by itself. What the store makes of
 //! it is not known here.
 
+use super::limits::Limits;
 use super::yaml::{self, Node};
 use crate::{BadConfiguration, text_file};
 use serde::de::Error as _;
@@ -17,7 +18,9 @@ const STANDARD_INPUT: &str = "-";
 /// Policies of users that need no document.
 const BUILT_IN: [&str; 3] = ["readwrite", "readonly", "none"];
 /// Keys that may be empty, because all their entries may be commented out.
-const HEADINGS: [&str; 5] = ["classes", "policies", "users", "buckets", "quota"];
+const HEADINGS: [&str; 7] = [
+    "classes", "policies", "users", "buckets", "quota", "limits", "accounts",
+];
 
 /// What a store should have. What it does not say stays as it is.
 #[derive(Debug, Default, Deserialize)]
@@ -33,6 +36,8 @@ pub(super) struct Document {
     pub(super) users: Vec<User>,
     #[serde(deserialize_with = "or_empty")]
     pub(super) buckets: Vec<Bucket>,
+    #[serde(deserialize_with = "or_empty")]
+    pub(super) limits: Limits,
     /// The text that was parsed, from which policies take their scalars.
     #[serde(skip)]
     source: Secret,
@@ -294,7 +299,7 @@ fn check_name(what: &str, name: &str) -> Result<(), String> {
 }
 
 /// What may be left empty: a heading whose entries are all commented out.
-fn or_empty<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(
+pub(super) fn or_empty<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(
     deserializer: D,
 ) -> Result<T, D::Error> {
     Ok(Option::deserialize(deserializer)?.unwrap_or_default())

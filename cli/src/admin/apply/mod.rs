@@ -2,6 +2,7 @@
 //! already is left alone, so that it can be run again and again.
 
 mod document;
+mod limits;
 mod plan;
 mod yaml;
 
@@ -24,7 +25,7 @@ const CONFLICTS_MAX: u32 = 5;
 /// Options of `ullage admin apply`.
 #[derive(Debug, Args)]
 pub(super) struct Apply {
-    /// YAML or JSON with classes, policies, users and buckets (docs/administration.md); - is standard input.
+    /// YAML or JSON with classes, policies, users, buckets and limits (docs/administration.md); - is standard input.
     file: PathBuf,
     /// How long to wait for a store that does not answer yet; 0 = not at all.
     #[arg(long = "wait", value_name = "TIME", value_parser = parse_seconds, default_value = "5m")]

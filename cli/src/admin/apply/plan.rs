@@ -13,7 +13,7 @@ use ullage_model::units;
 
 /// What is done to one thing.
 pub(super) struct Change {
-    /// `class`, `user` or `bucket`.
+    /// `class`, `user`, `bucket`, `account` or `limits`.
     pub(super) kind: &'static str,
     pub(super) name: String,
     /// The settings that it gets; of a new one, all that the document names.
@@ -25,6 +25,24 @@ pub(super) struct Change {
 }
 
 impl Change {
+    /// Changes one setting of something that exists, by a PUT of `body`.
+    pub(super) fn setting(
+        kind: &'static str,
+        name: &str,
+        setting: &'static str,
+        path: &str,
+        body: Value,
+    ) -> Self {
+        Self {
+            kind,
+            name: name.to_owned(),
+            settings: vec![setting],
+            is_new: false,
+            policy: None,
+            requests: vec![(Method::PUT, path.to_owned(), body)],
+        }
+    }
+
     /// For programs.
     pub(super) fn view(&self) -> Value {
         let mut view = json!({
@@ -74,6 +92,7 @@ pub(super) async fn changes(client: &Client, document: &Document) -> anyhow::Res
         let policy = document.policy_of_bucket(bucket).map_err(BadConfiguration)?;
         changes.extend(change_of_bucket(bucket, policy, known.as_ref()));
     }
+    changes.extend(document.limits.changes(client).await?);
     Ok(changes)
 }
 
