@@ -34,9 +34,18 @@ impl Form {
         Self::signed_by((ACCESS_KEY, secret), expiration, conditions)
     }
 
-    pub(super) fn signed_by((access_key, secret): (&str, &str), expiration: &str, conditions: &str) -> Self {
+    pub(super) fn signed_by(keys: (&str, &str), expiration: &str, conditions: &str) -> Self {
+        Self::signed_with_terminator(keys, "aws4_request", expiration, conditions)
+    }
+
+    fn signed_with_terminator(
+        (access_key, secret): (&str, &str),
+        terminator: &str,
+        expiration: &str,
+        conditions: &str,
+    ) -> Self {
         let date = amz_date();
-        let credential = format!("{access_key}/{}/{REGION}/s3/aws4_request", &date[..8]);
+        let credential = format!("{access_key}/{}/{REGION}/s3/{terminator}", &date[..8]);
         let policy = format!(
             r#"{{"expiration": "{expiration}", "conditions": [{conditions},
                 {{"x-amz-algorithm": "AWS4-HMAC-SHA256"}}, {{"x-amz-credential": "{credential}"}},
@@ -132,6 +141,24 @@ async fn start() -> (Gateway, Client) {
     client.send("PUT", "/first", &[], b"").await.expect(200);
     client.send("PUT", "/second", &[], b"").await.expect(200);
     (gateway, client)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn credential_may_end_in_one_slash() {
+    let (gateway, client) = start().await;
+    for (secret, terminator, status) in [
+        (SECRET_KEY, "aws4_request//", 400),
+        ("another secret", "aws4_request/", 403),
+        (SECRET_KEY, "aws4_request/", 204),
+    ] {
+        let conditions = r#"{"bucket": "first"}, {"key": "k"}"#;
+        let form = Form::signed_with_terminator((ACCESS_KEY, secret), terminator, FOREVER, conditions);
+        form.with("key", "k")
+            .post(&gateway, "/first")
+            .await
+            .expect(status);
+    }
+    assert_eq!(client.send("GET", "/first/k", &[], b"").await.text(), "hello");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -42,9 +42,11 @@ impl Credential {
             let message = "X-Amz-Algorithm only supports \"AWS4-HMAC-SHA256\"";
             return Err(malformed(Scheme::Form, message));
         }
+        let credential = fields.require("x-amz-credential")?;
         let claim = Claim {
             scheme: Scheme::Form,
-            credential: fields.require("x-amz-credential")?,
+            // Older SDKs for .NET end it with a slash, which Amazon accepts.
+            credential: credential.strip_suffix('/').unwrap_or(credential),
             signed_headers: "",
             signature: fields.require("x-amz-signature")?,
         };
