@@ -15,7 +15,6 @@ from pathlib import Path
 ADDRESS = "127.0.0.1:9000"
 READY = "http://127.0.0.1:9001/health/ready"
 START_S = 120
-CLASSES = ["REDUCED_REDUNDANCY", "STANDARD_IA", "ONEZONE_IA", "INTELLIGENT_TIERING", "GLACIER_IR", "GLACIER", "DEEP_ARCHIVE"]
 
 
 @dataclass(frozen=True)
@@ -79,7 +78,6 @@ def running(binary: Path, region: str, log: Path) -> Iterator[Store]:
                     ["account", "create", "owner", *store.owner.flags()],
                     ["account", "create", "other", *store.other_account.flags()],
                     ["account", "create", "third", *store.third_account.flags()],
-                    *(["class", "set", name, "--copies", "2"] for name in CLASSES),
                 ]:
                     subprocess.run(
                         [binary, "admin", "--data", data, "--region", region, *command],

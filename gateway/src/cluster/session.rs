@@ -29,6 +29,8 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::command::{Reply, SessionCommand};
+use ullage_model::fat::class::{BUILT_IN, BUILT_IN_LEVEL, built_in};
+use ullage_model::fat::cluster::STANDARD;
 use ullage_model::fat::rows::{ClassRow, InlineRow, VendorState};
 use ullage_model::ids::{BlobId, ClusterId, Epoch, LeaseId, SessionId, VendorId};
 use ullage_model::namespace::rows::WrappedKey;
@@ -51,8 +53,10 @@ pub struct View {
     pub asked_at: Duration,
     /// All vendors.
     pub vendors: BTreeMap<VendorId, Arc<VendorInfo>>,
-    /// All classes by name.
+    /// All classes by name, defined or built in.
     pub classes: BTreeMap<String, Arc<ClassRow>>,
+    /// The names in `classes` that have no definition, and follow `STANDARD`.
+    pub undefined_classes: Vec<&'static str>,
     /// Inlining.
     pub inline: InlineRow,
     /// The cluster's format level; 0 while it is not known.
@@ -64,8 +68,20 @@ pub struct View {
 impl View {
     /// What a reply says, asked for at `asked_at` and read at `read_at`.
     #[must_use]
-    pub fn of(reply: RenewSessionReply, asked_at: Duration, read_at: Duration) -> Self {
+    pub fn of(mut reply: RenewSessionReply, asked_at: Duration, read_at: Duration) -> Self {
+        let mut undefined_classes = Vec::new();
+        if reply.format_level >= BUILT_IN_LEVEL
+            && let Some(standard) = reply.classes.iter().find(|it| it.name == STANDARD).cloned()
+        {
+            for name in BUILT_IN {
+                if reply.classes.iter().all(|it| it.name != name) {
+                    reply.classes.push(built_in(name, &standard));
+                    undefined_classes.push(name);
+                }
+            }
+        }
         Self {
+            undefined_classes,
             by_rules: ByRules::of(reply.classes.iter().map(|class| class.name.clone())),
             cluster_time: reply.cluster_time,
             read_at,

@@ -169,7 +169,7 @@ async fn rules_that_are_not_understood_or_make_no_sense_are_refused_and_change_n
         ("MalformedXML", malformed),
         ("InvalidArgument", arguments),
         ("InvalidRequest", requests),
-        ("InvalidStorageClass", vec![doing(&transition(1, "GLACIER"))]),
+        ("InvalidStorageClass", vec![doing(&transition(1, "FROZEN"))]),
     ] {
         for rules in refused {
             let answer = set(&gateway, &rules, &[]).await;
@@ -303,6 +303,21 @@ async fn small_objects_change_their_class_only_if_that_is_asked_for_and_all_stay
             (Some("SINGLE"), "x".repeat(bytes))
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn objects_transition_to_a_built_in_class() {
+    let (gateway, body) = (start().await, "x".repeat(128 << 10));
+    root(&gateway, "PUT", "/aging/key", &[], &body).await.expect(200);
+    set(&gateway, &rule("", "", &transition(1, "GLACIER")), &[])
+        .await
+        .expect(200);
+    lead(&gateway);
+    let got = root(&gateway, "GET", "/aging/key", &[], "").await;
+    assert_eq!(
+        (got.header("x-amz-storage-class"), got.text()),
+        (Some("GLACIER"), body)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

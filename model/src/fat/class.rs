@@ -1,4 +1,8 @@
 //! Classes: named placement rules. What a rule asks of vendors is in [`super::placement`].
+//!
+//! Amazon's class names are built in from [`BUILT_IN_LEVEL`] on. Until the operator defines such a class it has no row, and
+//! [`query::class`] returns the rule of `STANDARD` under its name. Objects, chunks and leases store that name like any other, so
+//! they follow every change of `STANDARD`, and later the class's own definition.
 
 use crate::command::Reply;
 use crate::fat::chunks::UPKEEP_LEVEL;
@@ -8,9 +12,34 @@ use crate::limits::{
     CHUNK_BYTES_MAX, CHUNK_BYTES_MIN, CLASSES_MAX, COPIES_MAX, FRAME_BYTES, PIECES_MAX, REGIONS_PER_CLASS,
 };
 use crate::rejection::Rejection;
-use crate::step::{ReadRows, Step, Stop};
+use crate::step::{Step, Stop};
 use crate::store::{Column, Read};
 use crate::units::PARTS;
+
+/// The format level from which the classes in [`BUILT_IN`] exist without a definition.
+pub const BUILT_IN_LEVEL: u32 = 7;
+
+/// The storage classes of Amazon's general purpose buckets, other than `STANDARD`. Replicas must agree on this list, so a
+/// further name needs a format level.
+pub const BUILT_IN: [&str; 7] = [
+    "DEEP_ARCHIVE",
+    "GLACIER",
+    "GLACIER_IR",
+    "INTELLIGENT_TIERING",
+    "ONEZONE_IA",
+    "REDUCED_REDUNDANCY",
+    "STANDARD_IA",
+];
+
+/// The rule of a built-in class that has no definition. It shares the settings version of `standard`, so a write that was
+/// placed before `STANDARD` changed is detected as stale.
+#[must_use]
+pub fn built_in(name: &str, standard: &ClassRow) -> ClassRow {
+    ClassRow {
+        name: name.to_owned(),
+        ..standard.clone()
+    }
+}
 
 /// Makes or changes a class. One that says what it said before keeps its settings version.
 ///
@@ -24,10 +53,11 @@ pub fn set<R: Read>(step: &mut Step<'_, R>, class: &ClassRow) -> Result<Reply, S
         settings_version: previous,
         ..class.clone()
     };
-    if before.as_ref() == Some(&row) {
+    let is_defined = query::defined_class(step, &class.name)?.is_some();
+    if is_defined && before.as_ref() == Some(&row) {
         return Ok(Reply::Done);
     }
-    if before.is_none() && query::classes(step)?.len() >= CLASSES_MAX {
+    if !is_defined && query::classes(step)?.len() >= CLASSES_MAX {
         return Err(Rejection::Invalid(format!("more than {CLASSES_MAX} classes")).into());
     }
     row.settings_version = cluster::next_settings_version(step, previous)?;
@@ -43,9 +73,7 @@ pub fn set<R: Read>(step: &mut Step<'_, R>, class: &ClassRow) -> Result<Reply, S
 /// # Errors
 /// Refused when there is no such class, or it has changed.
 pub fn current(rows: &impl Read, (name, version): &(String, u64)) -> Result<ClassRow, Stop> {
-    let row: ClassRow = rows
-        .row(Column::Classes, name.as_bytes())?
-        .ok_or_else(|| Rejection::NoSuchClass(name.clone()))?;
+    let row = query::class(rows, name)?.ok_or_else(|| Rejection::NoSuchClass(name.clone()))?;
     if row.settings_version != *version {
         return Err(Rejection::StaleSettings.into());
     }

@@ -4,6 +4,7 @@
 use crate::codec::FORMAT_LEVEL;
 use crate::fat::account::{MONTH_MS, amount};
 use crate::fat::choice::VendorLoad;
+use crate::fat::cluster::STANDARD;
 use crate::fat::fits::{plaintext_of, room_for};
 use crate::fat::moves::{self, Need, Vendors};
 use crate::fat::reservation::spread;
@@ -129,7 +130,11 @@ fn would_move<R: Read>(
         let is_first = |chunk: &&StoredChunk| walked[..at].iter().all(|earlier| !has_copy(chunk, *earlier));
         for chunk in sample.chunks.iter().filter(is_first) {
             let is_left = |copy: &CopyRow| asked.without.contains(&copy.vendor);
-            if chunk.class == asked.class.name || chunk.row.copies.iter().any(is_left) {
+            let is_affected = chunk.class == asked.class.name
+                || (asked.class.name == STANDARD
+                    && class::BUILT_IN.contains(&chunk.class.as_str())
+                    && query::defined_class(step, &chunk.class)?.is_none());
+            if is_affected || chunk.row.copies.iter().any(is_left) {
                 found.add(step, asked, &mut vendors, chunk, room_at(chunk, vendor))?;
             }
         }

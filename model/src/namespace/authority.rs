@@ -47,7 +47,7 @@ pub fn check_actor(rows: &impl Read, actor: Actor) -> Result<(), Stop> {
 /// # Errors
 /// `NoSuchClass`.
 pub fn check_class(rows: &impl Read, name: &str) -> Result<(), Stop> {
-    match rows.get(Column::Classes, &fat::keys::class(name))? {
+    match fat::query::class(rows, name)? {
         Some(_) => Ok(()),
         None => Err(Rejection::NoSuchClass(name.to_owned()).into()),
     }

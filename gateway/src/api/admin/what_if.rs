@@ -129,11 +129,11 @@ async fn supposed(call: &Call) -> Result<ClassRow> {
             settings_version: 0,
             bounds: ullage_model::fat::rows::Bounds::default(),
         },
-        (None, None) => {
-            return Err(AdminError::not_found(format!(
+        (None, None) => call.store.class(name).await?.ok_or_else(|| {
+            AdminError::not_found(format!(
                 "there is no class {name}; to suppose one, say its copies"
-            )));
-        }
+            ))
+        })?,
     };
     if let Some(copies) = copies.filter(|copies| *copies != class.copies) {
         (class.copies, class.least) = (copies, majority(copies));

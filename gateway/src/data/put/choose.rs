@@ -388,6 +388,7 @@ mod tests {
             asked_at: Duration::ZERO,
             vendors: zones.iter().enumerate().map(info).collect(),
             classes: BTreeMap::new(),
+            undefined_classes: Vec::new(),
             inline: InlineRow {
                 cap_bytes: 0,
                 budget_bytes: 0,

@@ -125,7 +125,7 @@ impl Store {
         Ok(vendors.into_iter().map(known).collect())
     }
 
-    /// All classes.
+    /// All defined classes.
     ///
     /// # Errors
     /// When the metadata service does not answer.
@@ -135,8 +135,18 @@ impl Store {
         Ok(view
             .classes
             .values()
+            .filter(|class| !view.undefined_classes.contains(&class.name.as_str()))
             .map(|class| ClassRow::clone(class))
             .collect())
+    }
+
+    /// The class of this name, defined or built in.
+    ///
+    /// # Errors
+    /// When the metadata service does not answer.
+    pub async fn class(&self, name: &str) -> Result<Option<ClassRow>, Error> {
+        self.refresh().await?;
+        Ok(self.view().classes.get(name).map(|class| ClassRow::clone(class)))
     }
 
     /// Encrypts a listing cursor for `user`. Every gateway of the cluster can open it.

@@ -3,6 +3,8 @@
 use super::release::queued;
 use super::{count, live_sessions, select, vendor_rows};
 use crate::cluster_time::{ClusterTime, WallTime};
+use crate::fat::class::{BUILT_IN, BUILT_IN_LEVEL, built_in};
+use crate::fat::cluster::STANDARD;
 use crate::fat::keys;
 use crate::fat::rows::{
     BackupRow, ClassRow, ClusterRow, CountersRow, FoundedRow, InlineRow, InviteRow, MemberRow, QuarantineRow,
@@ -171,15 +173,30 @@ pub fn invites(
     Ok(all.into_iter().filter(|(_, row)| keep(row)).take(limit).collect())
 }
 
-/// The class of this name.
+/// The class of this name, defined or built in.
 ///
 /// # Errors
 /// When the store fails.
 pub fn class(rows: &impl Read, name: &str) -> Result<Option<ClassRow>, StoreError> {
+    let defined = defined_class(rows, name)?;
+    if defined.is_some()
+        || !BUILT_IN.contains(&name)
+        || cluster(rows)?.is_none_or(|row| row.format_level < BUILT_IN_LEVEL)
+    {
+        return Ok(defined);
+    }
+    Ok(defined_class(rows, STANDARD)?.map(|standard| built_in(name, &standard)))
+}
+
+/// The class of this name, if it has a definition of its own.
+///
+/// # Errors
+/// When the store fails.
+pub fn defined_class(rows: &impl Read, name: &str) -> Result<Option<ClassRow>, StoreError> {
     rows.row(Column::Classes, name.as_bytes())
 }
 
-/// All classes by name.
+/// All defined classes by name. Any other class has the rule of `STANDARD`, which is among them.
 ///
 /// # Errors
 /// When the store fails.

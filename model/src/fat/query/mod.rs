@@ -17,8 +17,8 @@ pub use accounts::{availability, open_accounts, settled_accounts};
 pub use audits::{any_copy, distrusted, owed_copy, standing, standings};
 pub use checkout::{checkout, with_receipts};
 pub use cluster::{
-    Counts, backup_time, class, classes, cluster, cluster_time, counters, counts, directory, inline, invite,
-    invites, is_unused, issuers, kek_value, keks, life, member, members, quarantine_ends,
+    Counts, backup_time, class, classes, cluster, cluster_time, counters, counts, defined_class, directory,
+    inline, invite, invites, is_unused, issuers, kek_value, keks, life, member, members, quarantine_ends,
 };
 pub use leases::{
     LeaseWithRows, closed_leases, count_session_leases, judge, lease, lease_rows, lease_to_recall, leases,

@@ -151,8 +151,8 @@ fn what_was_decided_under_other_settings_is_refused() {
         Rejection::StaleSettings
     );
     let mut finalize = world.finalize("key", 1, Body::Empty);
-    finalize.class = "GLACIER".to_owned();
-    let class = Rejection::NoSuchClass("GLACIER".to_owned());
+    finalize.class = "FROZEN".to_owned();
+    let class = Rejection::NoSuchClass("FROZEN".to_owned());
     assert_eq!(world.refused(SessionCommand::FinalizeObject(finalize)), class);
     let body = world.chunked(CHUNK);
     let Body::Chunks { blob, chunks, .. } = body else {

@@ -335,14 +335,14 @@ fn parts_are_checked_before_they_are_taken() {
         bucket: world.bucket,
         key: KEY.to_owned(),
         random: 0,
-        class: "GLACIER".to_owned(),
+        class: "FROZEN".to_owned(),
         metadata: crate::namespace::rows::Metadata::default(),
         checksum: None,
         now: crate::cluster_time::WallTime(0),
     };
     assert_eq!(
         world.refused(missing),
-        Rejection::NoSuchClass("GLACIER".to_owned())
+        Rejection::NoSuchClass("FROZEN".to_owned())
     );
 }
 

@@ -101,8 +101,8 @@ pub(super) async fn of_object(call: &Call) -> Result<Why> {
     let version = object_named(call).await?;
     let vendors = call.store.vendors().await?.into_iter();
     let names: BTreeMap<VendorId, String> = vendors.map(|(row, _)| (row.vendor, row.name)).collect();
-    let classes = call.store.classes().await?;
-    let class = classes.iter().find(|class| class.name == version.class);
+    let class = call.store.class(&version.class).await?;
+    let class = class.as_ref();
     let shown = Shown { names: &names, class };
     let seldom = seldom_there(call, class).await?;
     let (mut found, mut chunks) = (Found::default(), Vec::new());
