@@ -32,6 +32,7 @@ mod logging;
 #[allow(dead_code)]
 #[path = "../data_path/metad.rs"]
 mod metad;
+mod minio;
 mod mutations;
 mod notifications;
 mod object_lock;
@@ -46,11 +47,13 @@ mod public_access;
 #[allow(dead_code)]
 #[path = "../data_path/random.rs"]
 mod random;
+mod regions;
 mod releases;
 mod replication;
 mod reservations;
 mod s3_client;
 mod select;
+mod storage_classes;
 mod tagging;
 mod tenants;
 mod unknown_length;

@@ -128,6 +128,33 @@ async fn a_part_is_read_by_its_number() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn parts_of_a_full_object_checksum_report_its_type() {
+    let gateway = Gateway::start().await;
+    let client = buckets(&gateway).await;
+    let bytes = content(5 * MIB + 7);
+    let full = [
+        ("x-amz-checksum-algorithm", "CRC32"),
+        ("x-amz-checksum-type", "FULL_OBJECT"),
+    ];
+    multipart(&client, "/from/two", &full, &bytes, &[5 * MIB, 7]).await;
+    let only = multipart(&client, "/from/one", &full, &bytes, &[7]).await;
+    assert!(only[0].is_some());
+    for (target, checksum) in [
+        ("/from/two?partNumber=2", None),
+        ("/from/one?partNumber=1", only[0].as_deref()),
+    ] {
+        for method in ["GET", "HEAD"] {
+            let mode = [("x-amz-checksum-mode", "ENABLED")];
+            let part = client.send(method, target, &mode, b"").await.expect(206);
+            assert_eq!(part.header("x-amz-checksum-type"), Some("FULL_OBJECT"));
+            assert_eq!(part.header("x-amz-checksum-crc32"), checksum, "{method} {target}");
+            let plain = client.send(method, target, &[], b"").await.expect(206);
+            assert_eq!(plain.header("x-amz-checksum-type"), None);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_object_in_one_piece_is_its_own_first_part() {
     let gateway = Gateway::start().await;
     let client = buckets(&gateway).await;
@@ -342,11 +369,7 @@ async fn whole_objects_become_parts_with_what_is_known_of_them() {
         .send("GET", numbered, &[("x-amz-checksum-mode", "ENABLED")], b"")
         .await;
     let part = part.expect(206);
-    assert_eq!(
-        part.header("x-amz-checksum-type"),
-        None,
-        "it is the whole object's"
-    );
+    assert_eq!(part.header("x-amz-checksum-type"), Some("FULL_OBJECT"));
     assert_eq!(part.header("x-amz-checksum-crc64nvme"), None);
     // The full-object checksum of what was never read as a whole is right.
     let put = client.send("PUT", "/goal/same", &[], &got.body).await.expect(200);

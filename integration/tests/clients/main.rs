@@ -10,6 +10,7 @@ mod encryption;
 mod events;
 mod iam;
 mod lifecycle;
+mod minio;
 mod object_lock;
 mod object_store;
 mod private_ca;
@@ -21,6 +22,7 @@ mod s3fs;
 mod s5cmd;
 mod sdks;
 mod select;
+mod storage_classes;
 mod tls;
 mod website;
 

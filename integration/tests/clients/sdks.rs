@@ -40,18 +40,6 @@ async fn the_sdk_for_go_puts_pages_copies_and_presigns() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn minio_for_python_puts_pages_copies_and_presigns() -> anyhow::Result<()> {
-    let test = "minio_for_python_puts_pages_copies_and_presigns";
-    run_program(test, "python", &["minio/client.py"]).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn minio_for_javascript_puts_pages_copies_and_presigns() -> anyhow::Result<()> {
-    let test = "minio_for_javascript_puts_pages_copies_and_presigns";
-    run_program(test, "node-minio", &["minio/client.cjs"]).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn one_of_many_gets_the_lock_of_terraform() -> anyhow::Result<()> {
     let test = "one_of_many_gets_the_lock_of_terraform";
     run_program(test, "python", &["terraform_lock.py"]).await

@@ -20,6 +20,8 @@ pub struct ListingScope {
     pub max_keys: u32,
     /// `encoding-type=url`: keys are percent-encoded in the answer.
     pub encode_urls: bool,
+    /// `x-amz-optional-object-attributes` asks for `RestoreStatus`.
+    pub restore_status: bool,
 }
 
 /// What every listing of keys asks for.
@@ -44,6 +46,9 @@ pub(super) fn scope(head: &Head<'_>) -> Result<ListingScope> {
         delimiter: owned(head, "delimiter")?.filter(|text| !text.is_empty()),
         max_keys,
         encode_urls: encode_urls(head)?,
+        restore_status: head
+            .list_header("x-amz-optional-object-attributes")?
+            .is_some_and(|names| names.split(',').any(|name| name.trim() == "RestoreStatus")),
     })
 }
 

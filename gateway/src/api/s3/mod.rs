@@ -1,5 +1,5 @@
 //! The S3 protocol: bytes and headers in, typed request out; typed answer
-//! in, bytes and headers out. Pure, but for `pipeline`, `operations`, `call`
+//! in, bytes and headers out. Pure, but for `pipeline`, `operations`, `call`, `minio`
 //! and `io`: no storage, no sockets, no clock but the time handed
 //! in. Nothing outside of it knows S3's words.
 //!
@@ -22,6 +22,7 @@
 mod accepted;
 pub mod acl;
 pub mod answer;
+mod archive;
 pub mod body;
 pub(crate) mod call;
 pub mod checksum;
@@ -36,6 +37,7 @@ pub mod limits;
 pub mod listing;
 pub mod md5;
 pub mod metadata;
+mod minio;
 pub mod names;
 pub(crate) mod operations;
 pub(crate) mod percent;

@@ -5,6 +5,7 @@ use crate::api::context::{Api, ApiContext, drop_session_cookie};
 use crate::api::iam;
 use crate::api::metrics::{ServerMetrics, Unfinished};
 use crate::api::reports::access_log::trail::{self, Answered};
+use crate::api::s3::answer::BUCKET_REGION;
 use crate::api::s3::call::authorize::{Authorization, Caller, RequestFacts};
 use crate::api::s3::call::level::KnownLevel;
 use crate::api::s3::call::{Answer, Call};
@@ -12,13 +13,13 @@ use crate::api::s3::error::{ErrorCode, Result};
 use crate::api::s3::io::answer_body::AnswerBody;
 use crate::api::s3::io::late::{LateBody, Progress, in_time};
 use crate::api::s3::io::request_body::{Afterwards, RequestBody, anonymous_memory, document_memory};
-use crate::api::s3::operations::operation::Work;
+use crate::api::s3::operations::operation::{Discovery, Work};
 use crate::api::s3::operations::own_request::Origin;
 use crate::api::s3::operations::website_visits;
 use crate::api::s3::refusal::Refusal;
 use crate::api::s3::website::error_page;
 use crate::api::s3::{
-    self, Authenticated, Credential, Head, Operation, Realm, Reply, RequestIds, S3Error, operations,
+    self, Authenticated, Credential, Head, Operation, Realm, Reply, RequestIds, S3Error, minio, operations,
 };
 use crate::cluster::session::origin;
 use crate::data::store::Store;
@@ -28,7 +29,7 @@ use crate::time::UnixMs;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
 use http::request::Parts;
-use http::{Method, Request, Response, header};
+use http::{HeaderName, Method, Request, Response, header};
 use hyper::body::Incoming;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock};
@@ -84,10 +85,15 @@ impl S3Api {
     async fn authenticate(
         &self,
         head: &Head<'_>,
+        discovery: Discovery,
         store: &Store,
         now: UnixMs,
     ) -> Result<(Authenticated, Caller)> {
-        let Some(credential) = Credential::find(head, self.realm(), now)? else {
+        let realm = match discovery {
+            Discovery::Global => self.realm().or_global(head),
+            Discovery::None | Discovery::RegionHeader => self.realm(),
+        };
+        let Some(credential) = Credential::find(head, realm, now)? else {
             return Ok((Authenticated::anonymous(head)?, Caller::anonymous()));
         };
         let identity = crate::api::s3::call::identify_signer(&self.shared, store, &credential).await?;
@@ -137,6 +143,7 @@ impl S3Api {
             };
             return Ok(Answer::Whole(asked.answer(body).await));
         }
+        minio::refuse_extensions(store, &head).await?;
         // Whoever is not known learns nothing, not even which operations there are.
         let route = s3::route(&head);
         let asked = route.as_ref().ok().copied();
@@ -166,7 +173,11 @@ impl S3Api {
             let answer = Box::pin(operations::post_object(&posted, body)).await;
             return answer.map(Answer::Whole);
         }
-        let (authenticated, caller) = self.authenticate(&head, store, now).await?;
+        let discovery = asked.map_or(Discovery::None, |operation| operation.discovery);
+        if discovery == Discovery::RegionHeader {
+            progress.name_region();
+        }
+        let (authenticated, caller) = self.authenticate(&head, discovery, store, now).await?;
         if caller.is_anonymous() && !asked.is_some_and(Operation::is_offered) {
             return Err(ErrorCode::AccessDenied.into());
         }
@@ -315,6 +326,11 @@ impl S3Api {
                 Reply::error(&error, parts.uri.path(), &ids)
             })
         });
+        // The region is the same for all buckets, so the header reveals nothing about this one.
+        if progress.names_region() && answered.error != Some(ErrorCode::NoSuchBucket) {
+            let name = HeaderName::from_static(BUCKET_REGION);
+            answer.reply_mut().set(name, &self.shared.region);
+        }
         answered.close(&mut answer);
         answer
     }
@@ -344,10 +360,14 @@ impl S3Api {
 impl Api for S3Api {
     async fn answer(self: Arc<Self>, request: Request<Incoming>, peer: Peer) -> Response<AnswerBody> {
         let started = Instant::now();
-        let in_flight = InFlight::new(&self.metrics);
         let request_id = self.shared.random.number();
         let ids = self.ids(request_id);
         let (mut parts, incoming) = request.into_parts();
+        // Probes are not S3 requests: they are neither counted nor logged.
+        if let Some(reply) = minio::health(&self.shared, &parts).await {
+            return reply.into_http(&parts.method, &ids).map(AnswerBody::whole);
+        }
+        let in_flight = InFlight::new(&self.metrics);
         drop_session_cookie(&mut parts.headers);
         let (parts, progress) = (Arc::new(parts), Arc::new(Progress::default()));
         let mut body = RequestBody::new(incoming, &parts.headers, self.metrics.received.clone());

@@ -13,12 +13,12 @@ from minio.deleteobjects import DeleteObject
 from minio.error import S3Error
 
 scheme, address = os.environ["AWS_ENDPOINT_URL"].split("://")
-client = Minio(
-    address,
-    access_key=os.environ["AWS_ACCESS_KEY_ID"],
-    secret_key=os.environ["AWS_SECRET_ACCESS_KEY"],
-    secure=scheme == "https",
-)
+SETTINGS = {
+    "access_key": os.environ["AWS_ACCESS_KEY_ID"],
+    "secret_key": os.environ["AWS_SECRET_ACCESS_KEY"],
+    "secure": scheme == "https",
+}
+client = Minio(address, **SETTINGS)
 BUCKET = "minio-python"
 KEY = "odd key/+ %20 ünï/日本?&=#"
 PART = 5 << 20
@@ -43,7 +43,8 @@ def fails(code, call, *arguments):
 
 
 assert not client.bucket_exists(BUCKET)
-client.make_bucket(BUCKET)
+# The client that makes a bucket remembers the location that it asked for, us-east-1 by default. Any other discovers it.
+Minio(address, **SETTINGS).make_bucket(BUCKET)
 assert BUCKET in [bucket.name for bucket in client.list_buckets()]
 
 # The package takes ASCII metadata only; an encoded word carries the rest.

@@ -67,9 +67,8 @@ pub fn bucket_created(bucket: &str) -> Reply {
 }
 
 /// HeadBucket found the bucket.
-pub fn head_bucket(region: &str) -> Reply {
+pub fn head_bucket() -> Reply {
     let mut reply = Reply::empty(StatusCode::OK);
-    reply.set(HeaderName::from_static("x-amz-bucket-region"), region);
     reply.set(HeaderName::from_static("x-amz-access-point-alias"), "false");
     reply.set(header::CONTENT_TYPE, "application/xml");
     reply

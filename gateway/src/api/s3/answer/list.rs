@@ -1,5 +1,6 @@
 //! Answers of ListObjects and ListObjectsV2.
 
+use super::super::archive::write_restore_status;
 use super::super::checksum::{ChecksumAlgorithm, ChecksumType};
 use super::super::etag::ETag;
 use super::super::listing::ListingScope;
@@ -98,7 +99,14 @@ impl Keys {
         }
     }
 
-    fn tail(&self, xml: &mut XmlWriter, entries: &[ListEntry], prefixes: &[String], owner: Option<&Owner>) {
+    fn tail(
+        &self,
+        xml: &mut XmlWriter,
+        scope: &ListingScope,
+        entries: &[ListEntry],
+        prefixes: &[String],
+        owner: Option<&Owner>,
+    ) {
         for entry in entries {
             xml.open("Contents");
             self.text(xml, "Key", &entry.key);
@@ -113,6 +121,9 @@ impl Keys {
                 entry.owner.as_ref().unwrap_or(owner).write(xml);
             }
             xml.text("StorageClass", &entry.storage_class);
+            if scope.restore_status {
+                write_restore_status(xml, &entry.storage_class);
+            }
             xml.close("Contents");
         }
         for prefix in prefixes {
@@ -159,7 +170,13 @@ impl ListObjectsAnswer {
         xml.number("MaxKeys", u64::from(scope.max_keys));
         keys.scope(&mut xml, scope);
         xml.boolean("IsTruncated", self.next_marker.is_some());
-        keys.tail(&mut xml, &self.entries, &self.common_prefixes, Some(&self.owner));
+        keys.tail(
+            &mut xml,
+            scope,
+            &self.entries,
+            &self.common_prefixes,
+            Some(&self.owner),
+        );
         Reply::xml(xml.finish())
     }
 }
@@ -186,7 +203,7 @@ impl ListObjectsV2Answer {
         keys.scope(&mut xml, scope);
         xml.boolean("IsTruncated", self.next.is_some());
         let owner = request.fetch_owner.then_some(&self.owner);
-        keys.tail(&mut xml, &self.entries, &self.common_prefixes, owner);
+        keys.tail(&mut xml, scope, &self.entries, &self.common_prefixes, owner);
         Reply::xml(xml.finish())
     }
 }

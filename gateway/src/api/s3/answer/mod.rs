@@ -64,6 +64,8 @@ pub struct Reply {
     pub body: Bytes,
 }
 
+/// The header from which clients learn the region to sign for.
+pub(super) const BUCKET_REGION: &str = "x-amz-bucket-region";
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amz-request-id");
 const HOST_ID: HeaderName = HeaderName::from_static("x-amz-id-2");
 const XML: HeaderValue = HeaderValue::from_static("application/xml");
@@ -104,10 +106,10 @@ impl Reply {
             ErrorCode::SlowDown | ErrorCode::ServiceUnavailable => {
                 reply.set(header::RETRY_AFTER, RETRY_AFTER_SECONDS);
             }
-            ErrorCode::AuthorizationHeaderMalformed => {
+            ErrorCode::AuthorizationHeaderMalformed | ErrorCode::AuthorizationQueryParametersError => {
                 // Clients that guessed the region learn it from this header.
                 if let Some(region) = error.detail("Region") {
-                    reply.set(HeaderName::from_static("x-amz-bucket-region"), region);
+                    reply.set(HeaderName::from_static(BUCKET_REGION), region);
                 }
             }
             _ => {}

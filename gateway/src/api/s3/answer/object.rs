@@ -3,6 +3,7 @@
 use http::header::{self, HeaderName, HeaderValue};
 use http::{HeaderMap, StatusCode};
 
+use super::super::archive::restore_header;
 use super::super::checksum::{Checksum, ChecksumType, ObjectChecksum};
 use super::super::conditions::ReadVerdict;
 use super::super::error::{ErrorCode, Result, S3Error};
@@ -38,6 +39,7 @@ const CHECKSUM_TYPE: HeaderName = HeaderName::from_static("x-amz-checksum-type")
 const PARTS_COUNT: HeaderName = HeaderName::from_static("x-amz-mp-parts-count");
 const TAGGING_COUNT: HeaderName = HeaderName::from_static("x-amz-tagging-count");
 const STORAGE_CLASS: HeaderName = HeaderName::from_static("x-amz-storage-class");
+const RESTORE: HeaderName = HeaderName::from_static("x-amz-restore");
 /// The class that S3 does not name in answers.
 const STANDARD: &str = "STANDARD";
 
@@ -142,6 +144,9 @@ impl ObjectInfo {
         if self.storage_class != STANDARD {
             reply.set(STORAGE_CLASS, &self.storage_class);
         }
+        if let Some(restore) = restore_header(&self.storage_class) {
+            reply.set(RESTORE, &restore);
+        }
         if self.tags > 0 {
             reply.headers.insert(TAGGING_COUNT, self.tags.into());
         }
@@ -167,30 +172,27 @@ impl ObjectInfo {
         range.map(|range| range.resolve(self.bytes)).transpose()
     }
 
-    /// The checksum of the bytes that are sent: the object's with all of it; a part's with a part, where the object's is
-    /// made of its parts'. With a range, and with a part of an object whose checksum is that of all its bytes, there is
-    /// none: clients that verify would find the object's wrong.
+    /// Writes the checksum of the bytes that are sent. A range has none. A part has its own if the object's checksum is
+    /// composite, and the object's if it is the only part. Any other part gets only the checksum type, because clients would
+    /// verify it against the checksum of the whole object.
     fn write_checksum_of(&self, selected: Option<ByteRange>, reply: &mut Reply) {
-        match (self.part, selected) {
-            (
-                Some(PartInfo {
-                    of: Some(_),
-                    checksum,
-                    ..
-                }),
-                _,
-            ) => {
-                let kind = ChecksumType::Composite;
-                let whole = self.checksum.filter(|whole| whole.kind() == kind);
-                let algorithm = whole.map(|whole| whole.checksum.algorithm());
-                if let Some(checksum) = checksum.filter(|part| Some(part.algorithm()) == algorithm) {
-                    write_checksum(reply, Some(&ObjectChecksum::full(checksum)));
-                    reply.set(CHECKSUM_TYPE, kind.as_str());
-                }
+        let Some(whole) = &self.checksum else { return };
+        let Some(part) = self.part else {
+            if selected.is_none() {
+                write_checksum(reply, Some(whole));
             }
-            (Some(_), _) | (None, None) => write_checksum(reply, self.checksum.as_ref()),
-            (None, Some(_)) => {}
-        }
+            return;
+        };
+        let checksum = match (whole.kind(), part.of) {
+            (_, None) | (ChecksumType::FullObject, Some(1)) => Some(*whole),
+            (ChecksumType::FullObject, Some(_)) => None,
+            (ChecksumType::Composite, Some(_)) => part
+                .checksum
+                .filter(|own| own.algorithm() == whole.checksum.algorithm())
+                .map(ObjectChecksum::full),
+        };
+        write_checksum(reply, checksum.as_ref());
+        reply.set(CHECKSUM_TYPE, whole.kind().as_str());
     }
 
     fn write_validators(&self, reply: &mut Reply) {

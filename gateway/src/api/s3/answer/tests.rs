@@ -125,7 +125,7 @@ fn buckets() {
         "<LocationConstraint>eu</LocationConstraint>"
     );
     assert_eq!(bucket_created("b1").headers["location"], "/b1");
-    assert_eq!(head_bucket("eu").headers["x-amz-bucket-region"], "eu");
+    assert_eq!(head_bucket().headers["x-amz-access-point-alias"], "false");
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Answers of the operations on versions, and what all answers say of the version they are about.
 
+use super::super::archive::write_restore_status;
 use super::super::checksum::{ChecksumAlgorithm, ChecksumType};
 use super::super::error::{ErrorCode, S3Error};
 use super::super::etag::ETag;
@@ -153,7 +154,7 @@ impl ListVersionsAnswer {
         keys.scope(&mut xml, scope);
         xml.boolean("IsTruncated", self.next.is_some());
         for entry in &self.entries {
-            self.write(&mut xml, &keys, entry);
+            self.write(&mut xml, &keys, entry, scope.restore_status);
         }
         for prefix in &self.common_prefixes {
             xml.open("CommonPrefixes");
@@ -164,7 +165,7 @@ impl ListVersionsAnswer {
         Reply::xml(xml.finish())
     }
 
-    fn write(&self, xml: &mut XmlWriter, keys: &Keys, entry: &VersionListEntry) {
+    fn write(&self, xml: &mut XmlWriter, keys: &Keys, entry: &VersionListEntry, restore_status: bool) {
         let element = match entry.object {
             Some(_) => "Version",
             None => "DeleteMarker",
@@ -182,6 +183,9 @@ impl ListVersionsAnswer {
             }
             xml.number("Size", object.bytes);
             xml.text("StorageClass", &object.storage_class);
+            if restore_status {
+                write_restore_status(xml, &object.storage_class);
+            }
         }
         entry.owner.as_ref().unwrap_or(&self.owner).write(xml);
         xml.close(element);
@@ -230,6 +234,7 @@ mod tests {
                 delimiter: Some("/".into()),
                 max_keys: 3,
                 encode_urls: true,
+                restore_status: false,
             },
             key_marker: "a".into(),
             version_id_marker: None,

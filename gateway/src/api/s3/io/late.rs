@@ -23,6 +23,7 @@ pub(crate) struct Progress {
     pub(crate) trail: Trail,
     asked: OnceLock<&'static str>,
     takes_long: AtomicBool,
+    names_region: AtomicBool,
     encryption: OnceLock<Vec<(&'static str, String)>>,
 }
 
@@ -36,6 +37,16 @@ impl Progress {
     pub(crate) fn asks(&self, operation: &'static str) {
         // A request asks for one thing, and is routed once.
         let _ = self.asked.set(operation);
+    }
+
+    /// Requests `x-amz-bucket-region` in the response, whatever the outcome.
+    pub(crate) fn name_region(&self) {
+        self.names_region.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether [`Progress::name_region`] was called.
+    pub(crate) fn names_region(&self) -> bool {
+        self.names_region.load(Ordering::Relaxed)
     }
 
     /// Says what an early head is to tell of the object's encryption.

@@ -4,12 +4,13 @@ use super::acl::check_ownership;
 use super::asked_acl::{self, Owners};
 use super::headers;
 use super::operation::Here::{Partly, Yes};
-use super::operation::{Handler, Operation, Work, answer, answer_bodiless, document};
+use super::operation::{Discovery, Handler, Operation, Work, answer, answer_bodiless, document};
 use super::public_access;
 use crate::api::limits::{BUCKETS_JUDGED_AT_ONCE, LISTED_BYTES};
 use crate::api::s3::acl::{ACL_HEADER, OWNERSHIP_HEADER, RequestAcl, parse_ownership_header};
 use crate::api::s3::answer::{
-    BucketEntry, ListBucketsAnswer, bucket_created, bucket_location, deleted, head_bucket, tagging_document,
+    BUCKET_REGION, BucketEntry, ListBucketsAnswer, bucket_created, bucket_location, deleted, head_bucket,
+    tagging_document,
 };
 use crate::api::s3::call::authorize::{Need, Needs, RequestDetails};
 use crate::api::s3::call::errors::{s3_error, write_error};
@@ -50,6 +51,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
             needs: |_| Needs::ByHandler,
             perform: |call, body, it| answer_bodiless(body, list(call, it)),
         }),
+        discovery: Discovery::Global,
         ..Operation::new("ListBuckets", Get.service(&[]))
     },
     Operation {
@@ -69,15 +71,17 @@ pub(super) const OPERATIONS: &[Operation] = &[
             needs: |_| Needs::ByHandler,
             perform: |call, body, it| answer(create(call, body, it)),
         }),
+        discovery: Discovery::Global,
         ..Operation::new("CreateBucket", Put.bucket(&[]))
     },
     Operation {
-        here: Yes("answers `x-amz-bucket-region`"),
+        here: Yes("returns [`x-amz-bucket-region`](#regions), also when access is denied"),
         work: Work::Handler(&Handler {
             read: BucketRequest::read,
             needs: |it| Needs::of_bucket(Action::ListBucket, &it.bucket),
             perform: |call, body, it| answer_bodiless(body, head(call, it)),
         }),
+        discovery: Discovery::RegionHeader,
         ..Operation::new("HeadBucket", Verb::Head.bucket(&[]))
     },
     Operation {
@@ -96,6 +100,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
             needs: |it| Needs::of_bucket(Action::GetBucketLocation, &it.bucket),
             perform: |call, body, it| answer_bodiless(body, location(call, it)),
         }),
+        discovery: Discovery::Global,
         ..Operation::new("GetBucketLocation", Get.bucket(&["location"]))
     },
 ];
@@ -186,7 +191,12 @@ async fn list(call: &Call<'_>, request: &ListBuckets) -> Result<Reply> {
     let prefix = request.prefix.clone().unwrap_or_default();
     let mut after = request.after.as_ref().map(|position| position.text().to_owned());
     let mut buckets = Vec::new();
-    let (mut more, mut looked_at) = (true, 0);
+    // Every bucket is in the gateway's region.
+    let mut more = request
+        .bucket_region
+        .as_deref()
+        .is_none_or(|asked| asked == call.region);
+    let mut looked_at = 0;
     while more && buckets.len() < limit && looked_at < LOOKED_AT_MAX.max(limit) {
         let page = call
             .store
@@ -196,18 +206,10 @@ async fn list(call: &Call<'_>, request: &ListBuckets) -> Result<Reply> {
         looked_at += rows.len();
         after = rows.last().map(|row| row.name.clone());
         more = is_more && after.is_some();
-        let asked = request.bucket_region.as_deref();
-        let wanted = rows
-            .into_iter()
-            .filter(|row| asked.is_none_or(|region| region == row.region));
-        let wanted = if all {
-            wanted.collect()
-        } else {
-            listable(call, wanted.collect()).await?
-        };
+        let wanted = if all { rows } else { listable(call, rows).await? };
         buckets.extend(wanted.into_iter().map(|row| BucketEntry {
             created: crate::api::s3::call::convert::time(row.created),
-            region: request.max_buckets.is_some().then_some(row.region),
+            region: request.max_buckets.map(|_| call.region.to_owned()),
             name: row.name,
         }));
     }
@@ -276,13 +278,16 @@ async fn make(call: &Call<'_>, request: &CreateBucket, document: &CreateBucketBo
     match made.await {
         Ok(_) => Ok(bucket_created(name)),
         Err(PutError::Failed(Error::Rejected(Rejection::BucketExists { creator, .. }))) => {
-            if shown_as(creator) != shown_as(call.caller.actor.user) {
-                Err(S3Error::from(ErrorCode::BucketAlreadyExists).with("BucketName", name))
+            let code = if shown_as(creator) != shown_as(call.caller.actor.user) {
+                ErrorCode::BucketAlreadyExists
             } else if call.region == LENIENT_REGION && !has_settings {
-                Ok(bucket_created(name))
+                return Ok(bucket_created(name));
             } else {
-                Err(S3Error::from(ErrorCode::BucketAlreadyOwnedByYou).with("BucketName", name))
-            }
+                ErrorCode::BucketAlreadyOwnedByYou
+            };
+            Err(S3Error::from(code)
+                .with("BucketName", name)
+                .with_header(BUCKET_REGION, call.region))
         }
         Err(error) => Err(write_error(error, &WriteCondition::Always)),
     }
@@ -364,8 +369,8 @@ fn needs_of_new(request: &CreateBucket, document: &CreateBucketBody) -> Vec<Need
 
 /// HeadBucket.
 async fn head(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
-    let bucket = call.bucket(&request.bucket).await?;
-    Ok(head_bucket(&bucket.region))
+    call.bucket(&request.bucket).await?;
+    Ok(head_bucket())
 }
 
 /// DeleteBucket.
@@ -383,8 +388,9 @@ async fn delete(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
     Ok(deleted())
 }
 
-/// GetBucketLocation.
+/// GetBucketLocation. Clients sign for the region that it returns, so that is the gateway's, even if the bucket was created
+/// while the gateway had another.
 async fn location(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
-    let bucket = call.bucket(&request.bucket).await?;
-    Ok(bucket_location(&bucket.region))
+    call.bucket(&request.bucket).await?;
+    Ok(bucket_location(call.region))
 }

@@ -11,6 +11,7 @@ use super::operation::{Handler, Operation, Work, answer, answer_bodiless, docume
 use super::read::look_at;
 use crate::api::s3::Reply;
 use crate::api::s3::answer::deleted;
+use crate::api::s3::archive::is_archive;
 use crate::api::s3::call::authorize::{Need, Needs};
 use crate::api::s3::call::convert::time;
 use crate::api::s3::call::errors::write_error;
@@ -62,7 +63,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation {
         here: Partly(
-            "InvalidObjectState, as for any object that is not archived: every class is read at once",
+            "200 for `GLACIER` and `DEEP_ARCHIVE`, which [always count as restored](#storage-classes); InvalidObjectState for other classes; `SELECT` requests are 501",
         ),
         parameters: &["versionId"],
         body: document(RESTORE_DOCUMENT_BYTES_MAX),
@@ -159,9 +160,17 @@ async fn get(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
 async fn restore(call: &Call<'_>, body: Body<'_>, request: &ObjectRequest) -> Result<Reply> {
     let document = body.document().await?;
     if !document.is_empty() {
-        Element::parse(&document, "RestoreRequest")?;
+        let asked = Element::parse(&document, "RestoreRequest")?;
+        if asked.text_of("Type")? == Some("SELECT") || asked.child("OutputLocation")?.is_some() {
+            let message = "RestoreObject does not run queries or write to an OutputLocation. Use SelectObjectContent or CopyObject.";
+            return Err(S3Error::new(ErrorCode::NotImplemented, message));
+        }
     }
     let (found, _) = look_at(call, "POST", request.named(), None).await?;
+    if is_archive(&found.version.class) {
+        // Amazon returns 202 when a restore begins, and 200 when the object is restored already.
+        return Ok(Reply::empty(StatusCode::OK));
+    }
     let message = "Restore is not allowed for the object's current storage class: it can be read as it is.";
     Err(S3Error::new(ErrorCode::InvalidObjectState, message).with("StorageClass", found.version.class))
 }

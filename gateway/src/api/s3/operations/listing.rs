@@ -1,7 +1,7 @@
 //! ListObjects in both versions.
 
 use super::operation::Here::Yes;
-use super::operation::{Handler, Operation, Work, answer_bodiless};
+use super::operation::{Discovery, Handler, Operation, Work, answer_bodiless};
 use crate::api::limits::LISTED_BYTES;
 use crate::api::s3::answer::{ListEntry, ListObjectsAnswer, ListObjectsV2Answer};
 use crate::api::s3::call::Call;
@@ -32,6 +32,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
             needs: |it| Needs::of_bucket(Action::ListBucket, &it.scope.bucket),
             perform: |call, body, it| answer_bodiless(body, objects(call, it)),
         }),
+        discovery: Discovery::RegionHeader,
         ..Operation::new("ListObjects", Get.bucket(&[]))
     },
     Operation {
@@ -53,6 +54,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
             needs: |it| Needs::of_bucket(Action::ListBucket, &it.scope.bucket),
             perform: |call, body, it| answer_bodiless(body, objects_v2(call, it)),
         }),
+        discovery: Discovery::RegionHeader,
         ..Operation::new("ListObjectsV2", Get.bucket(&[]).with_value("list-type", "2"))
     },
 ];

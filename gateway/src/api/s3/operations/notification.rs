@@ -176,7 +176,7 @@ fn events_named(asked: &str) -> Result<Vec<Event>> {
         return Err(S3Error::argument(
             "Event",
             asked,
-            "The event is not supported for notifications",
+            format!("The event {asked:.64} is not supported for notifications"),
         ));
     }
     Ok(meant.into_iter().filter_map(|(_, event)| *event).collect())

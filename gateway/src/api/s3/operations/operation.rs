@@ -33,6 +33,8 @@ pub struct Operation {
     pub(crate) body: BodyUse,
     /// Whether S3 wants a Content-MD5 or a checksum of its document.
     pub(crate) digest_required: bool,
+    /// Its part in region discovery.
+    pub(crate) discovery: Discovery,
     /// What answers it.
     pub(crate) work: Work,
 }
@@ -46,6 +48,16 @@ pub enum Here {
     Partly(&'static str),
     /// 501 NotImplemented.
     No,
+}
+
+/// How an operation helps a client that does not know the region.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Discovery {
+    None,
+    /// It may be signed for `us-east-1`, as at Amazon's global endpoint.
+    Global,
+    /// Its responses have `x-amz-bucket-region`, errors included.
+    RegionHeader,
 }
 
 /// What answers an operation's requests.
@@ -160,6 +172,7 @@ impl Operation {
             conditional: false,
             body: BodyUse::None,
             digest_required: false,
+            discovery: Discovery::None,
             work: Work::NotOffered,
         }
     }

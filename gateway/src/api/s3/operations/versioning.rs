@@ -293,6 +293,7 @@ mod tests {
                 delimiter: Some("/".into()),
                 max_keys: 5,
                 encode_urls: true,
+                restore_status: false,
             },
             key_marker: "a/b".into(),
             version_id_marker: Some("null".into()),

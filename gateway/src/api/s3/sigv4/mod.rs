@@ -14,6 +14,7 @@ mod form;
 mod keys;
 mod mismatch;
 mod payload;
+mod region;
 mod version_2;
 
 use std::borrow::Cow;
@@ -23,6 +24,7 @@ pub use chunk::ChunkSigner;
 pub use form::refuse_claim;
 pub use keys::SigningKeys;
 pub use payload::Payload;
+pub use region::signed_region;
 
 use super::error::{ErrorCode, Result, S3Error};
 use super::head::Head;

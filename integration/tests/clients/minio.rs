@@ -1,0 +1,100 @@
+//! MinIO's SDKs and its client `mc`, none of which is told that the store is in `eu-west-1`.
+
+use ullage_integration::clients::Client;
+use ullage_integration::standalone::{Options, Standalone};
+
+use crate::{Work, script};
+
+async fn store_in_another_region() -> anyhow::Result<Standalone> {
+    Standalone::start(Options {
+        arguments: vec!["--region=eu-west-1".to_owned()],
+        ..Options::single()
+    })
+    .await
+}
+
+async fn run_sdk(test: &str, program: &str, name: &str) -> anyhow::Result<()> {
+    let store = store_in_another_region().await?;
+    let Some(program) = Client::of(test, program, &store)? else {
+        return Ok(());
+    };
+    let printed = Work::new()?.run(&program, &[&script(name).to_string_lossy()])?;
+    assert_eq!(printed.lines().last(), Some("all well"), "{printed}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn minio_for_python_puts_pages_copies_and_presigns() -> anyhow::Result<()> {
+    let test = "minio_for_python_puts_pages_copies_and_presigns";
+    run_sdk(test, "python", "minio/client.py").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn minio_for_javascript_puts_pages_copies_and_presigns() -> anyhow::Result<()> {
+    let test = "minio_for_javascript_puts_pages_copies_and_presigns";
+    run_sdk(test, "node-minio", "minio/client.cjs").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mc_mirrors_checks_health_and_explains_what_is_missing() -> anyhow::Result<()> {
+    let test = "mc_mirrors_checks_health_and_explains_what_is_missing";
+    let store = store_in_another_region().await?;
+    // Midnight Commander has the same name.
+    let Some(mc) = Client::version(test, "mc", ("--version", "MinIO"), &store)? else {
+        return Ok(());
+    };
+    let work = Work::new()?;
+    let mc = mc
+        .with("MC_CONFIG_DIR", &work.path("config").to_string_lossy())
+        .with("MC_UPDATE", "off");
+    let run = |arguments: &[&str]| work.run(&mc, arguments);
+    let (endpoint, keys) = (format!("http://{}", store.s3_address()), store.credentials()?);
+    run(&[
+        "alias",
+        "set",
+        "--",
+        "ullage",
+        &endpoint,
+        &keys.access_key,
+        &keys.secret_key,
+    ])?;
+    run(&["mb", "ullage/cellar"])?;
+    assert!(run(&["ls", "ullage"])?.contains("cellar/"));
+    run(&["mirror", "tree", "ullage/cellar/tree"])?;
+    run(&["mirror", "ullage/cellar/tree", "back"])?;
+    work.is_tree("back")?;
+    run(&[
+        "mv",
+        "--storage-class",
+        "GLACIER",
+        "ullage/cellar/tree/large",
+        "ullage/cellar/moved",
+    ])?;
+    run(&["cp", "ullage/cellar/moved", "moved"])?;
+    work.is_large("moved")?;
+
+    // `mc ready` retries for ever, so a failure must show before it runs.
+    assert!(run(&["ping", "--count", "1", "ullage"])?.contains("status=ok"));
+    assert!(run(&["ready", "ullage"])?.contains("is ready"));
+
+    // `mc admin` must not be mistaken for a request to this bucket.
+    run(&["mb", "ullage/minio"])?;
+    for (command, expected) in [
+        ("admin info ullage", "use `ullage admin`"),
+        ("admin user add ullage ann a-long-secret", "use `ullage admin`"),
+        ("admin kms key list ullage", "use `ullage admin`"),
+        ("watch ullage/cellar", "`ullage admin target add`"),
+        (
+            "event add ullage/cellar arn:aws:sqs:eu-west-1::hook --event get",
+            "s3:ObjectAccessed:*",
+        ),
+    ] {
+        // `mc watch` exits with 0 after an error.
+        let output = mc.output(&work.path(""), &command.split(' ').collect::<Vec<_>>())?;
+        let printed = String::from_utf8_lossy(&output.stderr);
+        assert!(printed.contains(expected), "mc {command}: {printed}");
+    }
+    run(&["rb", "--force", "ullage/cellar"])?;
+    assert!(!run(&["ls", "ullage"])?.contains("cellar/"));
+    Ok(())
+}

@@ -1,0 +1,53 @@
+//! An object in one of Amazon's storage classes, on a new store whose operator defines that class only later.
+
+use anyhow::ensure;
+use serde_json::Value;
+use ullage_integration::admin_json::Admin;
+use ullage_integration::clients::Client;
+use ullage_integration::settle;
+use ullage_integration::standalone::Standalone;
+
+use crate::Work;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn glacier_objects_download_and_follow_standard_until_the_class_is_defined() -> anyhow::Result<()> {
+    let test = "glacier_objects_download_and_follow_standard_until_the_class_is_defined";
+    let mut store = Standalone::start_default().await?;
+    let Some(aws) = Client::version(test, "aws", ("--version", "aws-cli/1."), &store)? else {
+        return Ok(());
+    };
+    let (admin, work) = (Admin::of(&store)?, Work::new()?);
+    let s3 = |command: &str| work.run(&aws, &command.split(' ').collect::<Vec<_>>());
+    let has_copies = async |copies: usize| {
+        settle::until(settle::deadline(), async || {
+            let object = admin.fat_show("cold", "large")?;
+            ensure!(
+                object.class == "GLACIER" && !object.chunks.is_empty(),
+                "{object:?}"
+            );
+            for chunk in &object.chunks {
+                let good = chunk.copies.iter().filter(|copy| copy.state == "good");
+                ensure!(good.count() == copies, "{chunk:?}");
+            }
+            Ok(())
+        })
+        .await
+    };
+    s3("s3 mb s3://cold")?;
+    s3("s3 cp --storage-class GLACIER tree/large s3://cold/large")?;
+    has_copies(2).await?;
+    s3("s3 cp s3://cold/large copied")?;
+    work.is_large("copied")?;
+
+    admin.run(&["what-if", "--class", "GLACIER"])?;
+    let forecast: Value = serde_json::from_str(&admin.run(&["--json", "what-if", "--copies", "3"])?)?;
+    assert!(forecast["moves"]["copies"].as_u64() > Some(0), "{forecast}");
+    admin.run(&["class", "set", "STANDARD", "--copies", "3"])?;
+    has_copies(3).await?;
+    admin.run(&["class", "set", "GLACIER", "--copies", "1"])?;
+    has_copies(1).await?;
+
+    s3("s3 sync --force-glacier-transfer s3://cold synced")?;
+    work.is_large("synced/large")?;
+    store.stop().await
+}
