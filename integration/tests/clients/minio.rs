@@ -46,7 +46,8 @@ async fn mc_mirrors_checks_health_and_explains_what_is_missing() -> anyhow::Resu
     let work = Work::new()?;
     let mc = mc
         .with("MC_CONFIG_DIR", &work.path("config").to_string_lossy())
-        .with("MC_UPDATE", "off");
+        .with("MC_UPDATE", "off")
+        .with("AWS_REGION", "");
     let run = |arguments: &[&str]| work.run(&mc, arguments);
     let (endpoint, keys) = (format!("http://{}", store.s3_address()), store.credentials()?);
     run(&[

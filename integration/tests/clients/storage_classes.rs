@@ -39,8 +39,8 @@ async fn glacier_objects_download_and_follow_standard_until_the_class_is_defined
     s3("s3 cp s3://cold/large copied")?;
     work.is_large("copied")?;
 
-    admin.run(&["what-if", "--class", "GLACIER"])?;
-    let forecast: Value = serde_json::from_str(&admin.run(&["--json", "what-if", "--copies", "3"])?)?;
+    admin.run(&["fat", "what-if", "--class", "GLACIER"])?;
+    let forecast: Value = serde_json::from_str(&admin.run(&["--json", "fat", "what-if", "--copies", "3"])?)?;
     assert!(forecast["moves"]["copies"].as_u64() > Some(0), "{forecast}");
     admin.run(&["class", "set", "STANDARD", "--copies", "3"])?;
     has_copies(3).await?;
