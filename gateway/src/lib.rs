@@ -20,4 +20,4 @@ mod run;
 pub mod select;
 pub mod time;
 
-pub use run::{Connected, Environment, connect, run};
+pub use run::{Connected, Environment, connect, root_keys, run};

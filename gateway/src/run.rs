@@ -1,7 +1,7 @@
 //! The gateway as a process: its secrets, its certificate, its connections, its session, its listeners; started in
 //! the order in which they need each other, stopped in the other.
 
-use crate::api::context::{Readiness, RootKeys, StoreSlot};
+use crate::api::context::{CurrentRootKeys, Readiness, RootKeys, StoreSlot};
 use crate::api::limits::ANSWER_PATIENCE;
 use crate::cluster::instance::Instance;
 use crate::cluster::network::{NetworkAgents, NetworkMetad};
@@ -42,6 +42,8 @@ pub struct Environment {
     pub random: Arc<dyn Randomness>,
     /// Where metrics are registered.
     pub registry: Registry,
+    /// Root keys that the process may replace while the gateway runs. `None` uses those of the settings.
+    pub root_keys: Option<CurrentRootKeys>,
 }
 
 impl Environment {
@@ -53,6 +55,7 @@ impl Environment {
             clock: Arc::new(SystemClock::default()),
             random: Arc::new(SystemRandomness),
             registry: Registry::new(),
+            root_keys: None,
         }
     }
 }
@@ -69,7 +72,10 @@ pub fn run(
 ) -> BoxFuture<'static, Result<(), Error>> {
     Box::pin(async move {
         config.check()?;
-        let root = root_keys(&config)?;
+        let root = match &environment.root_keys {
+            Some(keys) => keys.clone(),
+            None => root_keys(&config)?,
+        };
         let kek = Kek::read(required("kek_file", config.kek_file.as_deref())?)?;
         let secret = required("cluster_secret_file", config.cluster_secret_file.as_deref())?;
         let secret = ClusterSecret::read(secret)
@@ -296,13 +302,17 @@ fn required<'a>(key: &'static str, file: Option<&'a Path>) -> Result<&'a Path, E
     file.ok_or_else(|| Error::Config(format!("{key} is missing")))
 }
 
-/// All gateways of a cluster have the same root keys, so none makes its own.
-fn root_keys(config: &GatewayConfig) -> Result<RootKeys, Error> {
+/// Returns the root keys of `config`. All gateways of a cluster have the same root keys, so none makes its own.
+///
+/// # Errors
+/// `Error::Config` if either key is missing.
+pub fn root_keys(config: &GatewayConfig) -> Result<CurrentRootKeys, Error> {
     match (&config.root_access_key, &config.root_secret_key) {
         (Some(access_key), Some(secret_key)) => Ok(RootKeys {
             access_key: access_key.clone(),
             secret_key: Secret::expose(secret_key).to_owned().into(),
-        }),
+        }
+        .into()),
         _ => Err(Error::Config(
             "root_access_key and root_secret_key are missing: they are the same at all gateways of a cluster"
                 .to_owned(),

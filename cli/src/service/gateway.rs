@@ -1,8 +1,10 @@
 //! `ullage gateway`.
 
 use super::layers::{check_address, load, missing, refused, secret};
+use super::root_keys::RootKeyFiles;
 use super::{Common, signals};
 use crate::{BadConfiguration, process_metrics};
+use anyhow::Context as _;
 use clap::builder::BoolishValueParser;
 use serde::Serialize;
 use std::net::SocketAddr;
@@ -50,7 +52,7 @@ pub struct Options {
     /// Access key of the root user.
     #[arg(long, value_name = "KEY", env = "ULLAGE_ROOT_ACCESS_KEY")]
     root_access_key: Option<String>,
-    /// File with the access key of the root user.
+    /// File with the access key of the root user; reloaded when it changes.
     #[arg(long, value_name = "FILE", env = "ULLAGE_ROOT_ACCESS_KEY_FILE")]
     #[serde(skip)]
     root_access_key_file: Option<PathBuf>,
@@ -62,7 +64,7 @@ pub struct Options {
         hide_env_values = true
     )]
     root_secret_key: Option<String>,
-    /// File with the secret key of the root user.
+    /// File with the secret key of the root user; reloaded when it changes.
     #[arg(long, value_name = "FILE", env = "ULLAGE_ROOT_SECRET_KEY_FILE")]
     #[serde(skip)]
     root_secret_key_file: Option<PathBuf>,
@@ -159,13 +161,22 @@ impl Options {
 /// Runs `ullage gateway`.
 pub fn run(options: Options) -> anyhow::Result<()> {
     let common = options.common.clone();
+    let key_files = RootKeyFiles::new(
+        options.root_access_key_file.as_deref(),
+        options.root_secret_key_file.as_deref(),
+    );
     let config = options.settings()?;
     if common.only_checks() {
         return Ok(());
     }
+    let root_keys = ullage_gateway::root_keys(&config)?;
+    key_files
+        .watch(root_keys.clone())
+        .context("cannot start the thread that reloads the root keys")?;
     signals::serve(|stop| async move {
         let environment = ullage_gateway::Environment {
             registry: process_metrics::registry("gateway")?,
+            root_keys: Some(root_keys),
             ..ullage_gateway::Environment::real()
         };
         ullage_gateway::run(config, environment, stop)

@@ -5,6 +5,7 @@ pub mod gateway;
 mod layers;
 pub mod metad;
 mod recover;
+mod root_keys;
 mod show;
 mod signals;
 pub mod vendor_agent;

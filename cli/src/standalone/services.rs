@@ -110,7 +110,8 @@ impl Services {
             root: RootKeys {
                 access_key: layout.credentials.access_key.clone(),
                 secret_key: layout.credentials.secret_key.clone().into(),
-            },
+            }
+            .into(),
             signature_v2: settings.signature_v2,
             oidc_issuers: settings.oidc_issuers.clone(),
             oidc_files,

@@ -44,7 +44,7 @@ pub(crate) trait Api: Send + Sync + 'static {
 }
 
 /// The key pair that may do everything.
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct RootKeys {
     /// Access key.
     pub access_key: String,
@@ -57,6 +57,43 @@ impl fmt::Debug for RootKeys {
         f.debug_struct("RootKeys")
             .field("access_key", &self.access_key)
             .finish_non_exhaustive()
+    }
+}
+
+/// The root keys in use. Clones share them, so the process can replace them while the gateway runs.
+///
+/// Replacements are rare and every request reads the keys, so they form an append-only list: a request borrows the last pair
+/// without a lock, and can keep it for as long as it runs.
+#[derive(Clone, Debug)]
+pub struct CurrentRootKeys(Arc<(RootKeys, OnceLock<Self>)>);
+
+impl CurrentRootKeys {
+    /// Returns the keys in use now.
+    #[must_use]
+    pub fn get(&self) -> &RootKeys {
+        &self.last().0.0
+    }
+
+    /// Authenticates all later requests with `keys`.
+    pub fn replace(&self, keys: RootKeys) {
+        let mut next = Self::from(keys);
+        while let Err(overtaken) = self.last().0.1.set(next) {
+            next = overtaken;
+        }
+    }
+
+    fn last(&self) -> &Self {
+        let mut last = self;
+        while let Some(next) = last.0.1.get() {
+            last = next;
+        }
+        last
+    }
+}
+
+impl From<RootKeys> for CurrentRootKeys {
+    fn from(keys: RootKeys) -> Self {
+        Self(Arc::new((keys, OnceLock::new())))
     }
 }
 
@@ -155,7 +192,7 @@ pub(crate) struct ApiContext {
     pub(crate) websites: Endpoint,
     pub(crate) reports: Reports,
     pub(crate) region: String,
-    pub(crate) root: RootKeys,
+    pub(crate) root: CurrentRootKeys,
     pub(crate) signing_keys: SigningKeys,
     /// Whether S3 takes Signature Version 2.
     pub(crate) signature_v2: bool,

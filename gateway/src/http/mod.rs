@@ -8,7 +8,7 @@ mod limits;
 pub(crate) mod listener;
 
 use crate::api::admin::{AdminApi, Console};
-use crate::api::context::{ApiContext, Readiness, RootKeys, S3Place, StoreSlot};
+use crate::api::context::{ApiContext, CurrentRootKeys, Readiness, S3Place, StoreSlot};
 use crate::api::iam::Issuers;
 use crate::api::limits::LISTING_MEMORY;
 use crate::api::metrics::ServerMetrics;
@@ -46,7 +46,7 @@ pub struct ServerSettings {
     /// How long records of access logs are gathered before they are written.
     pub access_log_interval: Duration,
     /// The root keys.
-    pub root: RootKeys,
+    pub root: CurrentRootKeys,
     /// Whether S3 takes Signature Version 2 beside Version 4.
     pub signature_v2: bool,
     /// URLs of the OpenID Connect issuers whose ID tokens STS takes, and whose keys it may fetch.

@@ -230,7 +230,8 @@ impl Gateway {
             root: RootKeys {
                 access_key: ACCESS_KEY.to_owned(),
                 secret_key: SECRET_KEY.to_owned().into(),
-            },
+            }
+            .into(),
             signature_v2: true,
             oidc_issuers: Vec::new(),
             oidc_files: Default::default(),

@@ -84,6 +84,7 @@ pub async fn run(home: GatewayHome) -> anyhow::Result<()> {
         )),
         random: Arc::new(SeededRandomness::new(random.next_u64())),
         registry: Registry::new(),
+        root_keys: None,
     };
     let instance = Instance::passing(&*environment.random);
     let secret = ClusterSecret::new([0x5e; 32]);

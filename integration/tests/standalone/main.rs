@@ -31,6 +31,7 @@ mod other_stores;
 mod package;
 mod placement;
 mod put_get;
+mod root_keys;
 mod secrecy;
 mod service_config;
 mod systemd;

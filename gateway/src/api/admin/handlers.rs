@@ -98,14 +98,14 @@ impl AdminApi {
             Route::Rates => json(&self.counters.totals(&self.shared)),
             Route::Paths => json(&room::paths(call)),
             Route::Accounts => json(&accounts::list(call).await?),
-            Route::CreateAccount => json(&accounts::create(call, &self.shared.root.access_key).await?),
+            Route::CreateAccount => json(&accounts::create(call, &self.shared.root.get().access_key).await?),
             Route::DeleteAccount => json(&accounts::delete(call).await?),
             Route::SetAccountQuota => json(&accounts::set_quota(call).await?),
             Route::ReplaceAccountKey => {
-                json(&accounts::replace_key(call, &self.shared.root.access_key).await?)
+                json(&accounts::replace_key(call, &self.shared.root.get().access_key).await?)
             }
             Route::Users => json(&users::list(call).await?),
-            Route::CreateUser => json(&users::create(call, &self.shared.root.access_key).await?),
+            Route::CreateUser => json(&users::create(call, &self.shared.root.get().access_key).await?),
             Route::PolicyOfUser => json(&users::policy(call).await?),
             Route::SetPolicyOfUser => json(&users::set_policy(call).await?),
             Route::Keys => json(&users::keys(call).await?),

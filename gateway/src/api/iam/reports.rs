@@ -46,7 +46,7 @@ async fn look_up(call: &Call<'_>, access_key: &str) -> Result<Option<(UserId, Op
     let IdentityAnswer::AccessKey(stored, used) = call.store.ask_identities(query).await? else {
         return Err(Error::UnexpectedAnswer("an access key").into());
     };
-    let owner = (access_key == call.shared.root.access_key)
+    let owner = (access_key == call.shared.root.get().access_key)
         .then_some(ROOT_USER)
         .or(stored);
     Ok(owner.map(|owner| (owner, used.filter(|it| it.user == owner))))

@@ -67,7 +67,7 @@ pub(crate) async fn identify_signer<'a>(
     store: &Store,
     credential: &Credential,
 ) -> Result<Identity<'a>> {
-    let (access_key, root) = (credential.access_key(), &shared.root);
+    let (access_key, root) = (credential.access_key(), shared.root.get());
     let Some(text) = credential.session_token() else {
         return identify(shared, store, access_key).await;
     };
@@ -98,8 +98,9 @@ pub(crate) async fn identify<'a>(
     store: &Store,
     access_key: &str,
 ) -> Result<Identity<'a>> {
-    if access_key == shared.root.access_key {
-        return Ok(Identity::Root(&shared.root));
+    let root = shared.root.get();
+    if access_key == root.access_key {
+        return Ok(Identity::Root(root));
     }
     let found = store.user(access_key).await;
     found
