@@ -1,4 +1,5 @@
-//! The API server of Kubernetes, as a Pod finds it, and the one call that is made to it.
+//! The API server of Kubernetes, as a Pod finds it, and the one call that is made to it: creating a Secret, for real or as a
+//! dry run.
 
 use crate::{BadConfiguration, text_file};
 use anyhow::{Context as _, anyhow};
@@ -6,7 +7,7 @@ use reqwest::header::CONTENT_TYPE;
 use reqwest::redirect::Policy;
 use reqwest::{Certificate, Client, StatusCode, Url};
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use ullage_model::text::trimmed;
@@ -110,10 +111,26 @@ impl ApiServer {
         name: &str,
         secret: &Value,
     ) -> anyhow::Result<Made> {
+        self.post(namespace, name, secret, None).await
+    }
+
+    /// Returns whether a Secret exists. A dry run of creating it needs no permission to read Secrets.
+    pub(super) async fn has_secret(&self, namespace: &str, name: &str) -> anyhow::Result<bool> {
+        let secret = json!({ "apiVersion": "v1", "kind": "Secret", "metadata": { "name": name } });
+        Ok(self.post(namespace, name, &secret, Some("dryRun=All")).await? == Made::Before)
+    }
+
+    async fn post(
+        &self,
+        namespace: &str,
+        name: &str,
+        secret: &Value,
+        query: Option<&str>,
+    ) -> anyhow::Result<Made> {
         let deadline = Instant::now() + self.wait;
         let mut said = None;
         loop {
-            match self.attempt(namespace, name, secret).await {
+            match self.attempt(namespace, name, secret, query).await {
                 Ok(made) => return Ok(made),
                 Err(Failure::Passing(error)) if Instant::now() + PAUSE < deadline => {
                     let words = crate::told(&error);
@@ -128,8 +145,15 @@ impl ApiServer {
         }
     }
 
-    async fn attempt(&self, namespace: &str, name: &str, secret: &Value) -> Result<Made, Failure> {
+    async fn attempt(
+        &self,
+        namespace: &str,
+        name: &str,
+        secret: &Value,
+        query: Option<&str>,
+    ) -> Result<Made, Failure> {
         let mut url = self.url.clone();
+        url.set_query(query);
         let mut path = url
             .path_segments_mut()
             .map_err(|()| Failure::Lasting(anyhow!("no address")))?;

@@ -1,5 +1,8 @@
 //! `ullage keygen --kubernetes`: secrets as Secrets of Kubernetes. Those that are there are left alone, so that it can run at
 //! every installation and upgrade; it needs the right to create Secrets, and no other.
+//!
+//! A key-encryption key or cluster secret that was deleted must be restored, not replaced: a new one does not fit the existing
+//! store. To distinguish that case from a first installation, a complete run ends by creating an empty marker Secret.
 
 use super::api_server::{ApiServer, Made};
 use super::fresh_secret;
@@ -58,6 +61,16 @@ pub(super) struct Options {
     /// Secret for the root user's access key and secret key, under the keys rootUser and rootPassword.
     #[arg(long, value_name = "NAME", requires = "kubernetes", conflicts_with = "file")]
     root_keys: Option<String>,
+    /// Empty Secret that is created last, to record that the keys exist. Once it exists, a missing key-encryption key or
+    /// cluster secret is an error instead of being generated again.
+    #[arg(
+        long,
+        value_name = "NAME",
+        env = "ULLAGE_KEYGEN_MARKER",
+        requires = "kubernetes",
+        conflicts_with = "file"
+    )]
+    marker: Option<String>,
     /// Label of each Secret that is made. May be given several times.
     #[arg(
         long,
@@ -140,6 +153,11 @@ pub(super) fn run(options: &Options) -> anyhow::Result<()> {
             .iter()
             .map(|Label(name, value)| (name.as_str(), value.as_str()))
             .collect();
+        if let Some(marker) = &options.marker
+            && server.has_secret(&namespace, marker).await?
+        {
+            check_keys_exist(&server, &namespace, marker, options).await?;
+        }
         for (name, values) in &secrets {
             let keys = values.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
             let secret = json!({
@@ -154,8 +172,37 @@ pub(super) fn run(options: &Options) -> anyhow::Result<()> {
                 Made::Before => println!("the Secret {namespace}/{name} is there already; it was left alone"),
             }
         }
+        if let Some(marker) = &options.marker {
+            let metadata = json!({ "name": marker, "labels": labels });
+            let secret = json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata });
+            server.create_secret(&namespace, marker, &secret).await?;
+        }
         Ok(())
     })
+}
+
+/// Fails if a Secret that cannot be regenerated is missing.
+async fn check_keys_exist(
+    server: &ApiServer,
+    namespace: &str,
+    marker: &str,
+    options: &Options,
+) -> anyhow::Result<()> {
+    for (what, place) in [
+        ("key-encryption key", &options.kek),
+        ("cluster secret", &options.cluster_secret),
+    ] {
+        if let Some(Place { name, .. }) = place
+            && !server.has_secret(namespace, name).await?
+        {
+            anyhow::bail!(BadConfiguration(format!(
+                "the Secret {namespace}/{name} is missing, and a new {what} would not work with the existing store. Restore \
+                 the Secret from your copy. To start an empty store instead, delete the store's volumes and the Secret \
+                 {namespace}/{marker}"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// What is to be made, each value a fresh one.

@@ -128,8 +128,9 @@ impl ApiServer {
             "the server's words are not plain text: {said:?}"
         );
         for secret in self.state().secrets.values() {
-            let values = secret["stringData"].as_object().context("no values")?;
-            for value in values.values().filter_map(Value::as_str) {
+            // The marker has no values.
+            let values = secret["stringData"].as_object().into_iter().flatten();
+            for value in values.filter_map(|(_, value)| value.as_str()) {
                 ensure!(!said.contains(value), "a secret is shown: {said}");
             }
         }
@@ -206,7 +207,9 @@ async fn answer(
         let message = format!("secrets {name:?} already exists");
         return Ok(refusal(StatusCode::CONFLICT, "AlreadyExists", &message));
     }
-    state.secrets.insert(place, secret.clone());
+    if head.uri.query() != Some("dryRun=All") {
+        state.secrets.insert(place, secret.clone());
+    }
     Ok(answered(StatusCode::CREATED, &secret))
 }
 
@@ -261,6 +264,40 @@ async fn secrets_are_made_once_and_then_left_alone() -> anyhow::Result<()> {
     let others = server.state().others.clone();
     ensure!(now["vineyard/u-join"] != before["vineyard/u-join"]);
     ensure!(now["vineyard/u-kek"] == before["vineyard/u-kek"]);
+    ensure!(others.is_empty(), "other rights are needed: {others:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleted_kek_or_cluster_secret_is_not_regenerated() -> anyhow::Result<()> {
+    let server = ApiServer::start("127.0.0.1").await?;
+    let arguments = format!("{ALL} --marker u-marker");
+    // An interrupted first run has left one Secret and no marker.
+    server.makes("--namespace vineyard --kek u-kek", &[]).await?;
+    server
+        .makes(&arguments, &["made the Secret vineyard/u-cluster"])
+        .await?;
+    for name in ["vineyard/u-kek", "vineyard/u-cluster"] {
+        let deleted = server.state().secrets.remove(name).context("not created")?;
+        let before = server.state().secrets.clone();
+        server
+            .fails(&arguments, &[name, "Restore", "vineyard/u-marker"])
+            .await?;
+        ensure!(server.state().secrets == before, "a Secret was created");
+        server.state().secrets.insert(name.to_owned(), deleted);
+    }
+    // These can be replaced without losing anything.
+    for name in ["vineyard/u-join", "vineyard/u-root"] {
+        server.state().secrets.remove(name);
+        server
+            .makes(&arguments, &[&format!("made the Secret {name}")])
+            .await?;
+    }
+    server.state().secrets.clear();
+    server
+        .makes(&arguments, &["made the Secret vineyard/u-kek"])
+        .await?;
+    let others = server.state().others.clone();
     ensure!(others.is_empty(), "other rights are needed: {others:?}");
     Ok(())
 }
