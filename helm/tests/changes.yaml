@@ -26,3 +26,9 @@ users: [{accessKey: changed, existingSecret: changed}]
 backup.target: s3://changed/too
 backup.endpoint: https://changed
 metrics.prometheusRule.disabled: {DataLost: true}
+vendor.failureDomain: host
+gateway.clusterIssuer.url: https://changed
+networkPolicy.consoleFrom: [{podSelector: {}}]
+networkPolicy.gatewayEgress: [{}]
+networkPolicy.jobsEgress: [{}]
+console.ingress.tls: [{secretName: changed}]

@@ -13,6 +13,8 @@ import yaml
 from kubernetes_validate import SchemaNotFoundError, ValidationError, latest_version, validate
 
 import cluster
+import existing_data
+import features
 import objects
 import values
 from rendering import RELEASE, Chart, Object, Refused, name_of, of_kind, parsed, pods
@@ -21,12 +23,10 @@ TESTS = Path(__file__).parent
 SOURCES = TESTS.parent / "ullage"
 DEFAULTS = Path("/dev/null")
 OPENSHIFT = ("--api-versions", "security.openshift.io/v1")
-# Before the URL of an API that Helm is to look at.
-BESIDE = ("--is-upgrade", "--dry-run=server", "--disable-openapi-validation", "--kube-apiserver")
-# Secrets that the values of a case say are there.
+# Secrets and service accounts that the values of a case say are there.
 GIVEN = {
     "everything": {"backup-user", "reports-user", "backup-keys"},
-    "daemonset": {"minio", "mine", "vault-kek", "s3-tls"},
+    "daemonset": {"minio", "mine", "vault-kek", "s3-tls", "my-account"},
     "given-secrets": {f"{RELEASE}-ullage-{kind}" for kind in ("cluster", "kek", "join", "root")},
 }
 
@@ -93,7 +93,7 @@ def refused(charts: list[Chart]) -> Iterator[str]:
 def beside_running(chart: Chart) -> Iterator[str]:
     """Pods that go for good are asked about first, and volumes that cannot change are not tried."""
     with cluster.running(chart.objects(), RELEASE, {"metad": 5, "vendor": 4}, "100Gi") as url:
-        flags = (*BESIDE, url)
+        flags = (*cluster.BESIDE, url)
         sizes: Object = {"metad": {"persistence": {"size": "102400Mi"}}}
         for given, words in (
             (sizes, ["1 of the vendors", "vendor.replicas", "ullage admin vendor drain", "vendor.allowScaleDown"]),
@@ -130,7 +130,7 @@ def coming_back(chart: Chart) -> Iterator[str]:
         with cluster.running(chart.objects(), RELEASE, {"metad": 3}, "20Gi", claims) as url:
             said = None
             try:
-                chart.text(values=more, flags=(*BESIDE, url))
+                chart.text(values=more, flags=(*cluster.BESIDE, url))
             except Refused as error:
                 said = str(error)
         if (said is None) != (wanted is None) or (wanted or "") not in (said or ""):
@@ -173,6 +173,8 @@ def main() -> int:
             *lasting(charts[0], next_release),
             *on_openshift(charts[0]),
             *refused(charts),
+            *features.problems(charts[0], TESTS / "values" / "everything.yaml", SOURCES / "README.md"),
+            *[problem for chart in charts for problem in existing_data.problems(chart)],
             *[problem for chart in charts for problem in (*beside_running(chart), *coming_back(chart))],
             *values.problems(charts[0], SOURCES, contexts, changes),
         ]

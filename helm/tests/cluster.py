@@ -10,6 +10,8 @@ from typing import Any
 
 from rendering import Object
 
+# Helm's flags for rendering against an API, whose URL follows them.
+BESIDE = ("--is-upgrade", "--dry-run=server", "--disable-openapi-validation", "--kube-apiserver")
 # Where the metadata nodes that run have their names.
 DOMAIN = "metad.example.org"
 NOT_FOUND = {"kind": "Status", "apiVersion": "v1", "status": "Failure", "reason": "NotFound", "code": 404}
@@ -38,14 +40,24 @@ def known_kinds(objects: list[Object]) -> dict[str, Any]:
 
 @contextmanager
 def running(
-    objects: list[Object], release: str, replicas: dict[str, int], size: str, claims: tuple[str, ...] = ()
+    objects: list[Object],
+    release: str,
+    replicas: dict[str, int],
+    size: str,
+    claims: tuple[str, ...] = (),
+    secrets: tuple[str, ...] = ("kek", "cluster"),
 ) -> Iterator[str]:
     """The URL of an API that takes `objects`, where each component in `replicas` has that many Pods with volumes of `size`, and
-    where `claims` are there, too."""
+    where `claims` and the chart's `secrets` exist."""
     claim_kind = {"apiVersion": "v1", "kind": "PersistentVolumeClaim"}
-    answers = known_kinds([*objects, claim_kind])
-    for name in claims:
-        answers[f"/api/v1/namespaces/default/persistentvolumeclaims/{name}"] = claim_kind | {"metadata": {"name": name}}
+    secret_kind = {"apiVersion": "v1", "kind": "Secret"}
+    answers = known_kinds([*objects, claim_kind, secret_kind, {"apiVersion": "apps/v1", "kind": "DaemonSet"}])
+    items = [claim_kind | {"metadata": {"name": name}} for name in claims]
+    path = "/api/v1/namespaces/default/persistentvolumeclaims"
+    answers[path] = {"apiVersion": "v1", "kind": "PersistentVolumeClaimList", "items": items}
+    answers |= {f"{path}/{name}": item for name, item in zip(claims, items, strict=True)}
+    for name in (f"{release}-ullage-{kind}" for kind in secrets):
+        answers[f"/api/v1/namespaces/default/secrets/{name}"] = secret_kind | {"metadata": {"name": name}}
     for component, count in replicas.items():
         name = f"{release}-ullage-{component}"
         claim = {"spec": {"resources": {"requests": {"storage": size}}}}
@@ -77,7 +89,7 @@ def running(
             """Says nothing."""
 
     server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-    thread = threading.Thread(target=server.serve_forever)
+    thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01})
     thread.start()
     try:
         yield f"http://127.0.0.1:{server.server_port}"

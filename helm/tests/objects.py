@@ -18,7 +18,7 @@ SECRETS = {
 
 
 def problems(objects: list[Object], given: set[str]) -> Iterator[str]:
-    """All that is wrong. `given` are Secrets that the values say are there."""
+    """All that is wrong. `given` are Secrets and service accounts that the values say are there."""
     yield from duplicates(objects)
     yield from selectors(objects)
     yield from ports(objects)
@@ -163,16 +163,18 @@ def references(objects: list[Object], given: set[str]) -> Iterator[str]:
             if secret := source.get("secret"):
                 name = secret.get("name", secret.get("secretName"))
                 wanted.append((name, {item["key"] for item in secret.get("items", [])}))
-            if (listed := source.get("configMap")) and listed["name"] not in maps:
+            if (listed := source.get("configMap")) and listed["name"] not in {*maps, "kube-root-ca.crt"}:
                 yield f"{name_of(owner)}: nobody makes the ConfigMap {listed['name']}"
         for name, keys in wanted:
             if name not in given and not keys <= secrets.get(name, set()):
                 yield f"{name_of(owner)}: nobody makes the Secret {name} with {sorted(keys)}"
-        account = spec.get("serviceAccountName")
-        if account and account not in accounts:
+        account = spec["serviceAccountName"]
+        if account == "default" or account in given:
+            continue
+        if account not in accounts:
             yield f"{name_of(owner)}: nobody makes the service account {account}"
         moment = owner["metadata"].get("annotations", {}).get("helm.sh/hook", "")
-        if account and moment.startswith("pre-") and not is_hook(accounts[account]):
+        if moment.startswith("pre-") and not is_hook(accounts[account]):
             yield f"{name_of(owner)} runs before its service account is there"
 
 

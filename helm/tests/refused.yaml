@@ -29,3 +29,11 @@
 - {values: {metrics: {prometheusRule: {enabled: true, disabled: {DataLots: true}}}}, says: [DataLots, DataLost]}
 - {values: {fullnameOverride: My_Store}, says: [fullnameOverride]}
 - {values: {fullnameOverride: a-name-that-has-more-than-the-forty-letters-that-fit}, says: [fullnameOverride, 40]}
+- {values: {console: {ingress: {enabled: true}}}, says: [console.ingress.hosts]}
+- {values: {console: {ingress: {enabled: true, hosts: [a.test]}}, ingress: {enabled: true, hosts: [a.test]}}, says: [a.test, own host name]}
+- {values: {console: {ingress: {enabled: true, hosts: [c.a.test]}}, ingress: {enabled: true, hosts: ["*.a.test"]}}, says: [c.a.test, own host name]}
+- {values: {console: {ingress: {enabled: true, hosts: [c.a.test]}}, gateway: {websiteDomain: a.test}}, says: [c.a.test, own host name]}
+- {values: {console: {ingress: {enabled: true, hosts: [c.test]}}, networkPolicy: {enabled: true}}, says: [networkPolicy.consoleFrom]}
+- {values: {gateway: {clusterIssuer: {enabled: true}}, networkPolicy: {enabled: true}}, says: [networkPolicy.gatewayEgress]}
+- {values: {networkPolicy: {gatewayEgress: [{port: 443}]}}, says: [networkPolicy.gatewayEgress.0, port]}
+- {values: {vendor: {zone: a, failureDomain: host}}, says: [vendor.zone, vendor.failureDomain]}

@@ -26,6 +26,15 @@ image:
 # -- Secrets with logins for its registry: names, or `name: …`
 imagePullSecrets: []
 
+# The service account of services and jobs. It needs no permissions. The job that generates Secrets has its own.
+serviceAccount:
+  # -- Whether the chart creates it
+  create: false
+  # -- Its name; empty: the full name if the chart creates it, otherwise the namespace's `default`
+  name: ""
+  # -- Its annotations, if the chart creates it
+  annotations: {}
+
 # -- Security context of all Pods. On OpenShift the ids are left out; `null` leaves one out elsewhere
 podSecurityContext:
   runAsNonRoot: true
@@ -45,11 +54,11 @@ auth:
   rootUser: ""
   # -- Its secret key, 8 characters or more
   rootPassword: ""
-  # -- Secret of yours that has both, as `rootUser` and `rootPassword`
+  # -- Secret of yours that has both, as `rootUser` and `rootPassword`. Gateways reload it when it changes
   existingSecret: ""
 
 secrets:
-  # -- Whether a job makes the Secrets that are not there. Otherwise make them before you install
+  # -- Whether a job makes the Secrets that are not there. Otherwise make them before you install. A deleted KEK or cluster secret is never replaced
   create: true
   cluster:
     # -- Secret of yours with the cluster's secret
@@ -97,7 +106,7 @@ metad:
   nodeSelector: {}
   # -- Taints that are tolerated
   tolerations: []
-  # -- Affinity
+  # -- Affinity. Unless `podAntiAffinity` or `topologySpreadConstraints` is set, the Pods prefer distinct hosts
   affinity: {}
   # -- Spread over nodes; empty: over zones and hosts, as far as that can be
   topologySpreadConstraints: []
@@ -143,6 +152,11 @@ gateway:
   websiteDomain: ""
   # -- Addresses and networks of proxies in front, whose word on who asks is believed: `[10.0.0.0/8]`
   trustedProxies: []
+  clusterIssuer:
+    # -- Whether STS accepts the tokens of this cluster's service accounts. Mounts the cluster's CA and a token for OIDC discovery
+    enabled: false
+    # -- `issuer` in `kubectl get --raw /.well-known/openid-configuration`; empty: `https://kubernetes.default.svc.<clusterDomain>`
+    url: ""
   # -- How long requests in progress may go on when a Pod ends, in seconds
   drainSeconds: 120
   podDisruptionBudget:
@@ -162,7 +176,7 @@ gateway:
   nodeSelector: {}
   # -- Taints that are tolerated
   tolerations: []
-  # -- Affinity
+  # -- Affinity. Unless `podAntiAffinity` or `topologySpreadConstraints` is set, the Pods prefer distinct hosts
   affinity: {}
   # -- Spread over nodes; empty: over zones and hosts, as far as that can be
   topologySpreadConstraints: []
@@ -208,6 +222,8 @@ vendor:
   hostPaths: []
   # -- Zone of all vendors; empty: that of the node, from the Pod's label (Kubernetes 1.35)
   zone: ""
+  # -- What the `zones` of a class count: `zone`, or `host` to make each node a zone, so that `zones: 2` keeps copies on two nodes
+  failureDomain: zone
   podDisruptionBudget:
     # -- Whether drains of nodes are held back
     enabled: true
@@ -225,7 +241,7 @@ vendor:
   nodeSelector: {}
   # -- Taints that are tolerated
   tolerations: []
-  # -- Affinity
+  # -- Affinity. Unless `podAntiAffinity` or `topologySpreadConstraints` is set, the Pods prefer distinct hosts
   affinity: {}
   # -- Spread over nodes; empty: over zones and hosts, as far as that can be
   topologySpreadConstraints: []
@@ -282,6 +298,24 @@ ingress:
   # -- Certificates: `{secretName: s3-tls, hosts: [s3.example.com]}`
   tls: []
 
+console:
+  ingress:
+    # -- Whether an Ingress publishes the web console (only the path /console of the admin port)
+    enabled: false
+    # -- Class of the Ingress; empty: the cluster's default
+    className: ""
+    # -- Annotations. These let uploads of any size through nginx; other controllers ignore them
+    annotations:
+      nginx.ingress.kubernetes.io/proxy-body-size: "0"
+      nginx.ingress.kubernetes.io/proxy-buffering: "off"
+      nginx.ingress.kubernetes.io/proxy-request-buffering: "off"
+      nginx.ingress.kubernetes.io/proxy-read-timeout: "600"
+      nginx.ingress.kubernetes.io/proxy-send-timeout: "600"
+    # -- Host names, which must not serve S3 or websites: `[console.example.com]`
+    hosts: []
+    # -- Certificates: `{secretName: console-tls, hosts: [console.example.com]}`. Signing in sends the secret key, so use TLS
+    tls: []
+
 httpRoute:
   # -- Whether S3 is behind a Gateway of the Gateway API
   enabled: false
@@ -311,6 +345,12 @@ networkPolicy:
   allowExternal: true
   # -- Who may read metrics: `{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}`
   metricsFrom: []
+  # -- Peers that may reach the console's port, such as the ingress controller; same form as `metricsFrom`
+  consoleFrom: []
+  # -- Egress rules for replication targets, webhooks, NATS and OIDC issuers: `{to: [{ipBlock: {cidr: 192.0.2.0/24}}], ports: [{port: 443}]}`. Empty: none is reachable; `[{}]`: all are
+  gatewayEgress: []
+  # -- Egress rules that limit jobs to the gateways, DNS and these destinations, such as `backup.endpoint`. Empty: no limit
+  jobsEgress: []
 
 # What the store has after each install and upgrade (`ullage admin apply`): what was set otherwise since, by `ullage admin class set`
 # for example, is set back. Nothing is deleted.

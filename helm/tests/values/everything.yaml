@@ -11,6 +11,7 @@ extraObjects:
     kind: ConfigMap
     metadata: {name: {{ include "ullage.fullname" . }}-text}
 imagePullSecrets: [registry]
+serviceAccount: {create: true, annotations: {team: storage}}
 metad:
   replicas: 5
   persistence: {storageClass: fast, annotations: {backup: daily}}
@@ -19,7 +20,8 @@ gateway:
   domain: s3.example.com
   websiteDomain: sites.example.net
   trustedProxies: [10.0.0.0/8, "fd00::/8"]
-  config: {signature_v2: false, upload_memory: 1GiB}
+  clusterIssuer: {enabled: true}
+  config: {signature_v2: false, upload_memory: 1GiB, oidc_issuers: "https://192.0.2.10:6443"}
   extraEnv: [{name: ULLAGE_LOG, value: info}]
   extraVolumes: [{name: more, emptyDir: {}}]
   extraVolumeMounts: [{name: more, mountPath: /more}]
@@ -36,6 +38,12 @@ ingress:
   className: nginx
   hosts: [s3.example.com, "*.s3.example.com"]
   tls: [{secretName: s3-tls, hosts: [s3.example.com]}]
+console:
+  ingress:
+    enabled: true
+    className: nginx
+    hosts: [console.example.com]
+    tls: [{secretName: console-tls, hosts: [console.example.com]}]
 httpRoute:
   enabled: true
   parentRefs: [{name: public, namespace: gateways}]
@@ -43,6 +51,9 @@ httpRoute:
 networkPolicy:
   enabled: true
   metricsFrom: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}]
+  consoleFrom: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: ingress-nginx}}}]
+  gatewayEgress: [{to: [{ipBlock: {cidr: 192.0.2.0/24}}], ports: [{port: 443}, {port: 6443}]}]
+  jobsEgress: [{to: [{ipBlock: {cidr: 198.51.100.0/24}}], ports: [{port: 443}]}]
 classes:
   STANDARD: {copies: 3, zones: 3}
   COLD: {copies: 2, deviceClass: hdd, chunkBytes: 16MiB}

@@ -1,5 +1,5 @@
-{{/* A Pod that runs one `ullage admin` command with the root user's keys: (dict "root" $ "args" LIST), and if need be "mounts" and
-"volumes". */}}
+{{/* A Pod that runs one `ullage admin` command with the root user's keys: (dict "root" $ "args" LIST), and if need be "mounts",
+"volumes" and "account". */}}
 {{- define "ullage.admin.pod" -}}
 {{- $root := .root }}
 {{- $of := dict "root" $root "component" "admin" "settings" $root.Values.jobs -}}
@@ -12,7 +12,7 @@ spec:
 {{- define "ullage.admin.spec" -}}
 {{- $root := .root }}
 {{- $of := dict "root" $root "component" "admin" "settings" $root.Values.jobs }}
-{{- include "ullage.pod.spec" $of }}
+{{- include "ullage.pod.spec" (merge (pick . "account") $of) }}
 restartPolicy: Never
 containers:
   - {{ include "ullage.container" $of | indent 4 | trim }}
@@ -31,9 +31,26 @@ volumes:
   {{- with .volumes }}{{ toYaml . | nindent 2 }}{{ end }}
 {{- end }}
 
-{{/* Annotations of a hook: (list "pre-install,pre-upgrade" WEIGHT). What failed stays, to be looked at. */}}
+{{/* Annotations of a hook: (list "pre-install,pre-upgrade" WEIGHT). A failed hook is kept for its logs. */}}
 {{- define "ullage.hook" -}}
 helm.sh/hook: {{ index . 0 }}
 helm.sh/hook-weight: {{ index . 1 | quote }}
 helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+{{- end }}
+
+{{/* A hook Job: (dict "root" $ "component" … "suffix" … "hook" (list EVENTS WEIGHT) "spec" TEXT), and optionally "input", the text
+that the Job reads from a ConfigMap.
+
+`helm template | kubectl apply` treats hooks as ordinary objects, and a Job's Pod template is immutable. The name therefore ends in a
+hash, so that a change creates a new Job. Finished Jobs expire, so that they do not pile up and can run again. */}}
+{{- define "ullage.job" -}}
+{{- $suffix := printf "%s-%s" .suffix (print .spec .input | sha256sum | trunc 8) }}
+{{- $hook := include "ullage.hook" .hook | fromYaml -}}
+apiVersion: batch/v1
+kind: Job
+metadata:
+  {{- include "ullage.metadata" (dict "root" .root "component" .component "suffix" $suffix "annotations" $hook) | nindent 2 }}
+spec:
+  ttlSecondsAfterFinished: 600
+  {{- .spec | trim | nindent 2 }}
 {{- end }}

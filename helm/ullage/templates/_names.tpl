@@ -70,6 +70,12 @@ three: so they need not start anew when the nodes become more. */}}
 {{- include "ullage.metad.addresses" (list . (min 3 (int .Values.metad.replicas))) }}
 {{- end }}
 
+{{/* The service account of all Pods except the one that generates Secrets. */}}
+{{- define "ullage.serviceAccount" -}}
+{{- $account := .Values.serviceAccount | default dict }}
+{{- $account.name | default (empty $account.create | ternary "default" (include "ullage.fullname" .)) }}
+{{- end }}
+
 {{/* The gateways' admin API. */}}
 {{- define "ullage.admin.url" -}}
 {{- printf "http://%s:9001" (include "ullage.domain" (dict "root" . "component" "admin")) }}

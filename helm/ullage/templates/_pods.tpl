@@ -20,13 +20,16 @@ prometheus.io/path: /metrics
 {{- end }}
 {{- end }}
 
-{{/* Who may do what, and where the Pod runs. With "token" it gets the token of its service account. */}}
+{{/* Who may do what, and where the Pod runs. With "token" it gets the token of its service account. "account" overrides
+the service account, and "affinity" is the default for each kind of affinity that the values do not set. */}}
 {{- define "ullage.pod.spec" -}}
 {{- $root := .root }}
 {{- $settings := .settings }}
 {{- /* OpenShift gives each namespace ids of its own, and refuses others. */}}
 {{- $ids := $root.Capabilities.APIVersions.Has "security.openshift.io/v1" | ternary (dict "runAsUser" nil "runAsGroup" nil "fsGroup" nil) (dict) -}}
 automountServiceAccountToken: {{ .token | default false }}
+{{- /* Always set: if the field is removed, Kubernetes keeps the old account through the deprecated `serviceAccount` field. */}}
+serviceAccountName: {{ .account | default (include "ullage.serviceAccount" $root) | quote }}
 enableServiceLinks: false
 {{- with $root.Values.imagePullSecrets }}
 imagePullSecrets:
@@ -38,15 +41,25 @@ imagePullSecrets:
 securityContext:
   {{- . | nindent 2 }}
 {{- end }}
-{{- range $field := list "nodeSelector" "tolerations" "affinity" "priorityClassName" }}
+{{- with include "ullage.overlay" (list .affinity $settings.affinity) }}
+affinity:
+  {{- . | nindent 2 }}
+{{- end }}
+{{- range $field := list "nodeSelector" "tolerations" "priorityClassName" }}
 {{- with get $settings $field }}
 {{ $field }}: {{ toJson . }}
 {{- end }}
 {{- end }}
 {{- end }}
 
-{{/* Soft: a Pod that cannot be placed would stop the first start. */}}
+{{/* "ullage.pod.spec" for replicas, which should run on distinct hosts and in distinct zones. These are preferences, because a Pod
+that cannot be placed would stop the first start. Spread constraints alone are not enough: the scheduler ignores all of them for
+nodes without a zone label. */}}
 {{- define "ullage.pod.spread" -}}
+{{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "ullage.selector" . | fromYaml)) }}
+{{- $preferred := dict "preferredDuringSchedulingIgnoredDuringExecution" (list (dict "weight" 100 "podAffinityTerm" $term)) }}
+{{- $affinity := empty .settings.topologySpreadConstraints | ternary (dict "podAntiAffinity" $preferred) (dict) }}
+{{- include "ullage.pod.spec" (merge (dict "affinity" $affinity) .) }}
 topologySpreadConstraints:
 {{- if .settings.topologySpreadConstraints }}
   {{- toYaml .settings.topologySpreadConstraints | nindent 2 }}

@@ -8,10 +8,7 @@ metadata:
   {{- $scraped := include "ullage.pod.scraped" (merge (dict "port" 9321) .) | fromYaml }}
   {{- include "ullage.pod.metadata" (merge (dict "annotations" $scraped) .) | nindent 2 }}
 spec:
-  {{- include "ullage.pod.spec" . | nindent 2 }}
-  {{- if $isSet }}
-  {{- include "ullage.pod.spread" . | nindent 2 }}
-  {{- end }}
+  {{- include ($isSet | ternary "ullage.pod.spread" "ullage.pod.spec") . | nindent 2 }}
   terminationGracePeriodSeconds: {{ $settings.terminationGracePeriodSeconds }}
   containers:
     - {{ include "ullage.container" . | indent 6 | trim }}
@@ -35,6 +32,8 @@ spec:
         - name: ULLAGE_ZONE
           {{- if $settings.zone }}
           value: {{ $settings.zone | quote }}
+          {{- else if eq ($settings.failureDomain | default "zone") "host" }}
+          valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
           {{- else }}
           # Kubernetes copies it from the node; where it does not, the vendor counts for no zone.
           valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}

@@ -33,6 +33,28 @@
 {{- if and .Values.tls.enabled (not .Values.tls.certSecret) }}{{ fail "tls.certSecret is empty: name the Secret with the certificate" }}{{ end }}
 {{- if and .Values.ingress.enabled (not .Values.ingress.hosts) }}{{ fail "ingress.hosts is empty: name the host" }}{{ end }}
 {{- if and .Values.httpRoute.enabled (not .Values.httpRoute.parentRefs) }}{{ fail "httpRoute.parentRefs is empty: name the Gateway" }}{{ end }}
+{{- $console := (.Values.console).ingress | default dict }}
+{{- if $console.enabled }}
+  {{- if not $console.hosts }}{{ fail "console.ingress.hosts is empty: set the console's host name" }}{{ end }}
+  {{- $s3 := concat (.Values.ingress.enabled | ternary .Values.ingress.hosts list) (.Values.httpRoute.enabled | ternary .Values.httpRoute.hostnames list) }}
+  {{- range compact (list .Values.gateway.domain .Values.gateway.websiteDomain) }}{{ $s3 = concat $s3 (list . (printf "*.%s" .)) }}{{ end }}
+  {{- range $host := $console.hosts }}
+    {{- range $s3 }}
+      {{- if or (eq . $host) (and (hasPrefix "*." .) (hasSuffix (trimPrefix "*" .) $host)) }}
+        {{- fail (printf "console.ingress.hosts has %s, which also serves buckets (%s). Give the console its own host name, or pages in buckets could use its sessions" $host .) }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+  {{- if and .Values.networkPolicy.enabled (not .Values.networkPolicy.consoleFrom) }}
+    {{- fail "networkPolicy.consoleFrom is empty, so the policy would block console.ingress: add the Pods of the ingress controller" }}
+  {{- end }}
+{{- end }}
+{{- if and $vendor.zone (eq ($vendor.failureDomain | default "zone") "host") }}
+  {{- fail "vendor.zone puts all vendors in one zone, and vendor.failureDomain=host makes each host a zone: set only one of them" }}
+{{- end }}
+{{- if and ($.Values.gateway.clusterIssuer).enabled .Values.networkPolicy.enabled (not .Values.networkPolicy.gatewayEgress) }}
+  {{- fail "networkPolicy.gatewayEgress is empty, so the policy would block gateway.clusterIssuer: add a rule for the API server" }}
+{{- end }}
 {{- $backup := .Values.backup }}
 {{- if $backup.enabled }}
   {{- if eq (empty $backup.target) (empty $backup.existingClaim) }}

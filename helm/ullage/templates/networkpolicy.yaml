@@ -48,7 +48,7 @@ spec:
   egress:
     {{- include "ullage.to.services" (list . $inside $metadPorts $vendorPorts) | nindent 4 }}
 ---
-# Gateways: reached by clients, and their admin API by jobs alone.
+# Gateways: reached by clients, and their admin port by jobs and the configured peers.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -66,9 +66,11 @@ spec:
     - ports: [{port: 9001}]
       from:
         - {{ include "ullage.peer" (list . "admin") | indent 10 | trim }}
+        {{- with $policy.consoleFrom }}{{ toYaml . | nindent 8 }}{{ end }}
     {{- with include "ullage.metrics.from" (list . 9001) }}{{ . | nindent 4 }}{{ end }}
   egress:
     {{- include "ullage.to.services" (list . $inside $metadPorts $vendorPorts) | nindent 4 }}
+    {{- with $policy.gatewayEgress }}{{ toYaml . | nindent 4 }}{{ end }}
 ---
 # Jobs speak with gateways, and with the place where backups go.
 apiVersion: networking.k8s.io/v1
@@ -78,7 +80,16 @@ metadata:
 spec:
   {{- include "ullage.peer" (list . "admin") | nindent 2 }}
   policyTypes: [Ingress, Egress]
+  {{- with $policy.jobsEgress }}
+  egress:
+    {{- include "ullage.dns" $ | nindent 4 }}
+    - ports: [{port: 9000}, {port: 9001}]
+      to:
+        - {{ include "ullage.peer" (list $ "gateway") | indent 10 | trim }}
+    {{- toYaml . | nindent 4 }}
+  {{- else }}
   egress: [{}]
+  {{- end }}
 ---
 # The job that makes Secrets speaks with Kubernetes, whose address no policy can name. It runs before the other objects are there.
 apiVersion: networking.k8s.io/v1

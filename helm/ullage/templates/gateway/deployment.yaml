@@ -2,6 +2,13 @@
 {{- $of := dict "root" . "component" "gateway" "settings" $settings }}
 {{- /* For this long a Pod that ends takes new connections, until all proxies know that it has gone. */}}
 {{- $delay := 10 }}
+{{- $config := deepCopy ($settings.config | default dict) }}
+{{- $clusterIssuer := ($settings.clusterIssuer).enabled }}
+{{- if $clusterIssuer }}
+{{- $url := $settings.clusterIssuer.url | default (printf "https://kubernetes.default.svc.%s" .Values.clusterDomain) }}
+{{- $_ := list $url $config.oidc_issuers | compact | join "," | set $config "oidc_issuers" }}
+{{- $config = merge $config (dict "oidc_ca_file" "/etc/ullage/issuer/ca.crt" "oidc_token_file" "/etc/ullage/issuer/token") }}
+{{- end }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -24,7 +31,6 @@ spec:
       {{- end }}
       {{- include "ullage.pod.metadata" (merge (dict "annotations" $annotations) $of) | nindent 6 }}
     spec:
-      {{- include "ullage.pod.spec" $of | nindent 6 }}
       {{- include "ullage.pod.spread" $of | nindent 6 }}
       terminationGracePeriodSeconds: {{ $settings.terminationGracePeriodSeconds | default (add $delay $settings.drainSeconds 15) }}
       containers:
@@ -59,7 +65,7 @@ spec:
             {{- if .Values.metrics.buckets }}
             - {name: ULLAGE_METRICS_BUCKETS, value: "true"}
             {{- end }}
-            {{- with include "ullage.env" $settings }}{{ . | nindent 12 }}{{ end }}
+            {{- with include "ullage.env" (dict "config" $config "extraEnv" $settings.extraEnv) }}{{ . | nindent 12 }}{{ end }}
           ports:
             - {name: s3, containerPort: 9000}
             - {name: admin, containerPort: 9001}
@@ -70,6 +76,9 @@ spec:
             {{- if .Values.tls.enabled }}
             - {name: tls, mountPath: /etc/ullage/tls, readOnly: true}
             {{- end }}
+            {{- if $clusterIssuer }}
+            - {name: cluster-issuer, mountPath: /etc/ullage/issuer, readOnly: true}
+            {{- end }}
             {{- with $settings.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
         # Who the gateway is: it outlives a crash, and not the Pod.
@@ -77,5 +86,13 @@ spec:
         - {{ include "ullage.secrets.volume" (list . "cluster" "kek" "root") | indent 10 | trim }}
         {{- if .Values.tls.enabled }}
         - {name: tls, secret: {secretName: {{ .Values.tls.certSecret }}, defaultMode: 0440}}
+        {{- end }}
+        {{- if $clusterIssuer }}
+        - name: cluster-issuer
+          projected:
+            defaultMode: 0440
+            sources:
+              - serviceAccountToken: {path: token}
+              - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
         {{- end }}
         {{- with $settings.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}

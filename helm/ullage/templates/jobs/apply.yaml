@@ -24,13 +24,8 @@ data:
   store.yaml: |
     {{- toYaml $document | nindent 4 }}
 ---
-apiVersion: batch/v1
-kind: Job
-metadata:
-  {{- include "ullage.metadata" (merge (dict "annotations" (include "ullage.hook" (list "post-install,post-upgrade" "0") | fromYaml)) $of) | nindent 2 }}
-spec:
-  backoffLimit: 2
-  activeDeadlineSeconds: 900
-  template:
-    {{- $args := list "apply" "--wait" "10m" "/etc/ullage/apply/store.yaml" }}
-    {{- include "ullage.admin.pod" (dict "root" . "args" $args "volumes" $volumes "mounts" $mounts) | nindent 4 }}
+{{- $args := list "apply" "--wait" "10m" "/etc/ullage/apply/store.yaml" }}
+{{- $pod := include "ullage.admin.pod" (dict "root" . "args" $args "volumes" $volumes "mounts" $mounts) | fromYaml }}
+{{- /* The retries take over two minutes, in which changed root keys reach all gateways. */}}
+{{- $spec := dict "backoffLimit" 4 "activeDeadlineSeconds" 900 "template" $pod | toYaml }}
+{{ include "ullage.job" (merge (dict "hook" (list "post-install,post-upgrade" "0") "spec" $spec "input" (toYaml $document)) $of) }}

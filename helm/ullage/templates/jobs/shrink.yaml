@@ -18,6 +18,11 @@ the cluster one by one, the last first. */}}
 {{- $_ := list "vendor" "check-empty" $prefix "--from" (include "ullage.wanted" (list . "vendor")) | set $commands "vendor" }}
 {{- end }}
 {{- range $component, $args := $commands }}
+{{- $pod := dict "root" $ "args" $args }}
+{{- /* A service account that this upgrade creates does not exist yet when its hooks run. */}}
+{{- if and ($.Values.serviceAccount).create (not (lookup "v1" "ServiceAccount" $.Release.Namespace (include "ullage.serviceAccount" $))) }}
+{{- $_ := set $pod "account" "default" }}
+{{- end }}
 ---
 apiVersion: batch/v1
 kind: Job
@@ -27,5 +32,5 @@ metadata:
 spec:
   backoffLimit: 2
   template:
-    {{- include "ullage.admin.pod" (dict "root" $ "args" $args) | nindent 4 }}
+    {{- include "ullage.admin.pod" $pod | nindent 4 }}
 {{- end }}

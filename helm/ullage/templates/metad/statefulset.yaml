@@ -18,7 +18,6 @@ spec:
       {{- $scraped := include "ullage.pod.scraped" (merge (dict "port" 9311) $of) | fromYaml }}
       {{- include "ullage.pod.metadata" (merge (dict "annotations" $scraped) $of) | nindent 6 }}
     spec:
-      {{- include "ullage.pod.spec" $of | nindent 6 }}
       {{- include "ullage.pod.spread" $of | nindent 6 }}
       terminationGracePeriodSeconds: {{ $settings.terminationGracePeriodSeconds }}
       containers:

@@ -38,20 +38,26 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $fullname }}
 subjects:
   - {kind: ServiceAccount, name: {{ $fullname }}-keygen, namespace: {{ .Release.Namespace }}}
 ---
-apiVersion: batch/v1
-kind: Job
-metadata:
-  {{- include "ullage.metadata" (merge (dict "annotations" (include "ullage.hook" (list "pre-install,pre-upgrade" "-5") | fromYaml)) $of) | nindent 2 }}
-spec:
-  backoffLimit: 6
-  template:
-    metadata:
-      {{- include "ullage.pod.metadata" $of | nindent 6 }}
-    spec:
-      {{- include "ullage.pod.spec" (merge (dict "token" true) $of) | nindent 6 }}
-      serviceAccountName: {{ $fullname }}-keygen
-      restartPolicy: Never
-      containers:
-        - {{ include "ullage.container" $of | indent 10 | trim }}
-          args: {{ toJson $args }}
+{{ include "ullage.job" (merge (dict "hook" (list "pre-install,pre-upgrade" "-5") "spec" (include "ullage.keygen.spec" (merge (dict "args" $args) $of))) $of) }}
+{{- end }}
+
+{{- define "ullage.keygen.spec" -}}
+{{- $fullname := include "ullage.fullname" .root -}}
+backoffLimit: 6
+# Exit code 2 reports a problem that a retry cannot fix, such as a deleted key-encryption key.
+podFailurePolicy:
+  rules:
+    - {action: FailJob, onExitCodes: {operator: In, values: [2]}}
+template:
+  metadata:
+    {{- include "ullage.pod.metadata" . | nindent 4 }}
+  spec:
+    {{- include "ullage.pod.spec" (merge (dict "token" true "account" (printf "%s-keygen" $fullname)) .) | nindent 4 }}
+    restartPolicy: Never
+    containers:
+      - {{ include "ullage.container" . | indent 8 | trim }}
+        args: {{ toJson .args }}
+        env:
+          # A variable instead of a flag, so that older images ignore it.
+          - {name: ULLAGE_KEYGEN_MARKER, value: {{ $fullname }}-keys-created}
 {{- end }}

@@ -12,9 +12,11 @@
 {{- $_ := set $test "args" $args }}
 {{- end }}
 {{- $hook := dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation" }}
+{{- /* The name ends in a hash for the same reason as in "ullage.job". */}}
+{{- $spec := include "ullage.admin.spec" $test }}
 apiVersion: v1
 kind: Pod
 metadata:
-  {{- include "ullage.metadata" (dict "root" . "component" "admin" "suffix" "test" "annotations" $hook) | nindent 2 }}
+  {{- include "ullage.metadata" (dict "root" . "component" "admin" "suffix" (printf "test-%s" (sha256sum $spec | trunc 8)) "annotations" $hook) | nindent 2 }}
 spec:
-  {{- include "ullage.admin.spec" $test | nindent 2 }}
+  {{- $spec | nindent 2 }}

@@ -1,0 +1,92 @@
+"""Checks that single features render as the chart's README describes them."""
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+import yaml
+
+from rendering import RELEASE, Chart, Object, name_of, of_kind, parsed, pods
+
+NAME = f"{RELEASE}-ullage"
+
+
+def problems(chart: Chart, everything: Path, readme: Path) -> Iterator[str]:
+    """Yields all problems. `everything` is the values file that enables the most features."""
+    objects = chart.objects(everything)
+    yield from changes_rename_immutable_objects(chart)
+    yield from policies_contain_configured_rules(objects, yaml.safe_load(everything.read_text())["networkPolicy"])
+    yield from ingress_publishes_only_console(objects)
+    yield from pods_use_service_account(objects)
+    yield from replicas_prefer_distinct_hosts(chart)
+    yield from readme_pods_are_restricted(readme.read_text())
+
+
+def named(objects: list[Object], kind: str, suffix: str) -> Object:
+    return next(found for found in of_kind(objects, kind) if found["metadata"]["name"] == f"{NAME}-{suffix}")
+
+
+def changes_rename_immutable_objects(chart: Chart) -> Iterator[str]:
+    """`kubectl apply` cannot change a Job or a Pod, and does not run a finished Job again."""
+
+    def specs(values: Object) -> dict[str, Object]:
+        return {found["metadata"]["name"]: found["spec"] for found in of_kind(chart.objects(values=values), "Job", "Pod")}
+
+    before = specs({})
+    changes: list[Object] = [{"image": {"tag": "next"}}, {"jobs": {"podLabels": {"a": "b"}}}, {"auth": {"existingSecret": "a"}}]
+    for change in changes:
+        for name, spec in specs(change).items():
+            if before.get(name, spec) != spec:
+                yield f"{change} changes {name}, which is immutable"
+    if specs({"buckets": [{"name": "new"}]}).keys() == before.keys():
+        yield "a new bucket starts no new Job"
+    longest = chart.objects(values={"fullnameOverride": "a" * 40})
+    yield from (f"{name_of(job)}: the name is too long" for job in of_kind(longest, "Job") if len(job["metadata"]["name"]) > 63)
+
+
+def policies_contain_configured_rules(objects: list[Object], values: Object) -> Iterator[str]:
+    for suffix in ("metad", "vendor", "gateway", "jobs"):
+        egress = named(objects, "NetworkPolicy", suffix)["spec"]["egress"]
+        for value in ("gateway", "jobs"):
+            if (values[f"{value}Egress"][0] in egress) != (suffix == value) or {} in egress:
+                yield f"the {suffix} policy has the wrong egress rules: {egress}"
+    ingress = named(objects, "NetworkPolicy", "gateway")["spec"]["ingress"]
+    if [rule["ports"] for rule in ingress if values["consoleFrom"][0] in rule.get("from", [])] != [[{"port": 9001}]]:
+        yield f"networkPolicy.consoleFrom does not open the admin port: {ingress}"
+
+
+def ingress_publishes_only_console(objects: list[Object]) -> Iterator[str]:
+    paths = [path for ingress in of_kind(objects, "Ingress") for rule in ingress["spec"]["rules"] for path in rule["http"]["paths"]]
+    published = [path["path"] for path in paths if path["backend"]["service"]["port"]["name"] == "admin"]
+    if published != ["/console"]:
+        yield f"these paths of the admin port are published: {published}"
+
+
+def pods_use_service_account(objects: list[Object]) -> Iterator[str]:
+    for owner, pod in pods(objects):
+        expected = f"{NAME}-keygen" if "keygen" in owner["metadata"]["name"] else NAME
+        if pod["spec"]["serviceAccountName"] != expected:
+            yield f"{name_of(owner)} does not use the service account {expected}"
+
+
+def replicas_prefer_distinct_hosts(chart: Chart) -> Iterator[str]:
+    """The default anti-affinity is added to other kinds of affinity, and replaced by the user's own."""
+    own: Object = {"requiredDuringSchedulingIgnoredDuringExecution": []}
+    objects = chart.objects(values={"vendor": {"affinity": {"nodeAffinity": {}}}, "metad": {"affinity": {"podAntiAffinity": own}}})
+    vendor, metad = (named(objects, "StatefulSet", name)["spec"]["template"]["spec"]["affinity"] for name in ("vendor", "metad"))
+    if vendor.keys() != {"nodeAffinity", "podAntiAffinity"} or metad != {"podAntiAffinity": own}:
+        yield f"wrong affinity: {vendor} for vendors, {metad} for metadata nodes"
+
+
+def readme_pods_are_restricted(readme: str) -> Iterator[str]:
+    """The Pods in the README must be admitted under the `restricted` Pod Security Standard."""
+    examples = [parsed(text)[0] for text in re.findall(r"```yaml\n(apiVersion: v1\nkind: Pod\n.*?)```", readme, re.DOTALL)]
+    if not examples:
+        yield "README.md has no Pods"
+    for pod in examples:
+        context = pod["spec"]["securityContext"]
+        if not context.get("runAsNonRoot") or context.get("seccompProfile") != {"type": "RuntimeDefault"}:
+            yield f"README.md: {name_of(pod)} is not restricted"
+        for container in pod["spec"]["containers"]:
+            if container.get("securityContext") != {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}:
+                yield f"README.md: the container of {name_of(pod)} is not restricted"

@@ -1,0 +1,45 @@
+{{- /* Renders nothing. Volumes outlive `helm uninstall`, so the claims in the namespace show whether a store already exists and how
+many Pods it had. Without access to the cluster (`helm template`, Argo CD), `lookup` finds nothing and these checks pass. */}}
+{{- $fullname := include "ullage.fullname" . }}
+{{- $namespace := .Release.Namespace }}
+{{- $claims := dict "metad" list "vendor" list }}
+{{- range (lookup "v1" "PersistentVolumeClaim" $namespace "").items }}
+  {{- $claim := .metadata }}
+  {{- range $component := list "metad" "vendor" }}
+    {{- if and (regexMatch (printf "^data-%s-%s-[0-9]+$" (regexQuoteMeta $fullname) $component) $claim.name) (not $claim.deletionTimestamp) }}
+      {{- $_ := append (get $claims $component) $claim.name | set $claims $component }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
+{{- if and .Values.secrets.create (or $claims.metad $claims.vendor) }}
+  {{- range $kind, $what := dict "kek" "key-encryption key" "cluster" "cluster secret" }}
+    {{- $name := include "ullage.secret.name" (list $ $kind) }}
+    {{- if not (or (get $.Values.secrets $kind).existingSecret (lookup "v1" "Secret" $namespace $name)) }}
+      {{- fail (printf "the Secret %s is missing, but the store's volumes exist, and a new %s would not work with them. Restore the Secret from your copy, or name it in secrets.%s.existingSecret. To delete all stored data and start an empty store instead, uninstall the release and run:\n\n  kubectl -n %s delete pvc,secret --selector app.kubernetes.io/instance=%s\n" $name $what $kind $namespace $.Release.Name) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
+{{- /* While a workload exists, checks.yaml and the shrink Jobs guard it. Otherwise no gateway can report whether a volume is empty,
+so vendor.allowScaleDown does not help. */}}
+{{- $running := dict }}
+{{- range $component, $names := $claims }}
+  {{- $name := printf "%s-%s" $fullname $component }}
+  {{- $_ := or (lookup "apps/v1" "StatefulSet" $namespace $name) (lookup "apps/v1" "DaemonSet" $namespace $name) | set $running $component }}
+  {{- $wanted := include "ullage.wanted" (list $ $component) | int }}
+  {{- $unused := list }}
+  {{- $needed := 0 }}
+  {{- range $names }}
+    {{- $number := splitList "-" . | last | atoi }}
+    {{- $needed = max $needed (add1 $number) }}
+    {{- if ge $number $wanted }}{{ $unused = append $unused . }}{{ end }}
+  {{- end }}
+  {{- if and $unused (not (get $running $component)) }}
+    {{- $kind := eq $component "vendor" | ternary "vendor.kind=StatefulSet and " "" }}
+    {{- fail (printf "the existing store has volumes that no Pod would use, which can make its data unavailable: %s. Install with %s%s.replicas=%d, then shrink as the chart's README describes. If these Pods were already removed from the store, delete their claims:\n\n  kubectl -n %s delete pvc %s\n" (join ", " $unused) $kind $component $needed $namespace (join " " $unused)) }}
+  {{- end }}
+{{- end }}
+{{- if and $claims.metad (not (or $claims.vendor $running.vendor .Values.vendor.allowScaleDown)) (eq .Values.vendor.kind "StatefulSet") }}
+  {{- fail "the existing store has metadata volumes but no vendor volumes, so new vendors would not have its objects. If its vendors were a DaemonSet, set vendor.kind=DaemonSet. To continue with empty vendors, set vendor.allowScaleDown" }}
+{{- end }}
