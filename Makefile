@@ -79,8 +79,8 @@ test-install: build-needs ## The `cargo install --git` of docs/operations.md, fr
 test-compatibility: build ## Other projects' S3 test suites against a store (SUITES='swift moto' for some): needs Debian (not in CI).
 	integration/compatibility/run.sh target/compatibility target/release/ullage $(SUITES)
 
-test-kubernetes: package test-tools ## The Helm chart on a real Kubernetes node, under load: needs Debian and root (not in CI).
-	helm=$$($(SCRIPTS)/helm-tool.sh $(LINT_TOOLS) 4) && integration/kubernetes/run.sh target/kubernetes target/package $$helm $(TOOLS)/venv/bin/python
+test-kubernetes: package test-tools ## The Helm chart on a real Kubernetes node (SCENARIOS='upgrade outside' for some): needs Debian, root and micromamba (not in CI).
+	helm=$$($(SCRIPTS)/helm-tool.sh $(LINT_TOOLS) 4) && integration/kubernetes/run.sh target/kubernetes target/package $$helm $(TOOLS)/venv/bin/python $(RELEASED) $(SCENARIOS)
 
 dist: build-needs ## Build the fastest binary, target/dist/ullage: two more builds, with a benchmark between them.
 	$(CARGO) build $(FLAGS) --bin bench

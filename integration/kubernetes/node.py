@@ -15,6 +15,8 @@ NODE = "198.18.0.1"
 PODS = "198.18.16.0/20"
 SERVICES = "198.18.32.0/20"
 API = "198.18.32.1"
+# The default of kubeadm.
+ISSUER = "https://kubernetes.default.svc.cluster.local"
 TOKEN = "only-in-this-namespace"
 CGROUP = "ullage-kubernetes"
 
@@ -86,7 +88,7 @@ class Node:
             "--authorization-mode=RBAC",
             "--allow-privileged=true",
             "--kubelet-preferred-address-types=InternalIP",
-            "--service-account-issuer=https://kubernetes.default.svc",
+            f"--service-account-issuer={ISSUER}",
             f"--service-account-key-file={etc}/api.crt",
             f"--service-account-signing-key-file={etc}/api.key",
         )
@@ -112,8 +114,6 @@ class Node:
             "kubelet",
             f"--config={etc}/kubelet.yaml",
             f"--kubeconfig={self.config}",
-            "--container-runtime=remote",
-            "--container-runtime-endpoint=unix:///run/containerd/containerd.sock",
             "--hostname-override=node",
             f"--node-ip={NODE}",
             "--node-labels=topology.kubernetes.io/zone=here",
@@ -159,7 +159,9 @@ class Node:
         etc = self.home / "etc"
         key = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2"]
         run(*key, "-subj", "/CN=ca", "-keyout", etc / "ca.key", "-out", etc / "ca.crt")
-        names = f"subjectAltName=DNS:kubernetes.default.svc,IP:{NODE},IP:{API},IP:127.0.0.1"
+        names = (
+            f"subjectAltName=DNS:kubernetes.default.svc,DNS:kubernetes.default.svc.cluster.local,IP:{NODE},IP:{API},IP:127.0.0.1"
+        )
         run(*key, "-subj", "/CN=api", "-addext", names, "-addext", "basicConstraints=critical,CA:FALSE",
             "-CA", etc / "ca.crt", "-CAkey", etc / "ca.key", "-keyout", etc / "api.key", "-out", etc / "api.crt")  # fmt: skip
 
@@ -188,6 +190,7 @@ class Node:
             "cgroupRoot": f"/{CGROUP}",
             "clusterDNS": [NODE],
             "clusterDomain": "cluster.local",
+            "containerRuntimeEndpoint": "unix:///run/containerd/containerd.sock",
             "enforceNodeAllocatable": [],
             "evictionHard": {"nodefs.available": "1Gi"},
             "failSwapOn": False,
@@ -195,6 +198,9 @@ class Node:
             "oomScoreAdj": 0,
             "protectKernelDefaults": True,
             "resolvConf": f"{etc}/resolv.conf",
+            # A changed Secret reaches a Pod's files after this long, instead of a minute.
+            "syncFrequency": "5s",
+            "volumePluginDir": f"{self.home}/volume-plugins",
         }))  # fmt: skip
 
 
@@ -202,6 +208,8 @@ READY = '--output=jsonpath={.status.conditions[?(@.type=="Ready")].status}'
 
 CONTAINERD = """\
 version = 2
+[plugins."io.containerd.internal.v1.opt"]
+path = "{home}/opt"
 [plugins."io.containerd.grpc.v1.cri"]
 sandbox_image = "localhost/pause:1"
 restrict_oom_score_adj = true

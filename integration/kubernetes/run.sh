@@ -1,13 +1,16 @@
 #!/usr/bin/env bash
-# Runs the chart on a Kubernetes node of its own: run.sh DIRECTORY PACKAGES HELM PYTHON. DIRECTORY keeps the node's programs, PACKAGES
-# is where `make package` left its files, PYTHON has boto3. All processes, mounts and addresses are in namespaces that end with this command.
+# Runs the chart on a Kubernetes node of its own: run.sh DIRECTORY PACKAGES HELM PYTHON RELEASED [SCENARIO...]. DIRECTORY keeps the
+# node's programs, PACKAGES is where `make package` left its files, PYTHON has boto3, and RELEASED is the commit whose chart is
+# upgraded. All processes, mounts and addresses are in namespaces that end with this command.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
-usage="usage: run.sh DIRECTORY PACKAGES HELM PYTHON"
+usage="usage: run.sh DIRECTORY PACKAGES HELM PYTHON RELEASED [SCENARIO...]"
 directory=${1:?$usage}
 packages=$(realpath "${2:?$usage}")
-helm=${3:?$usage}
+helm=$(realpath "${3:?$usage}")
 python=${4:?$usage}
+released=${5:?$usage}
+shift 5
 
 "$here/programs.sh" "$directory"
 directory=$(realpath "$directory")
@@ -28,8 +31,11 @@ else
     done
 fi
 
-rm -rf "$directory/node" "$directory/images"
-mkdir "$directory/images"
+rm -rf "$directory"/{node,images,released}
+mkdir "$directory"/{images,released}
+ln --symbolic --force "$helm" "$directory/bin/helm"
+# The chart links to docs/monitoring.
+git -C "$here/../.." archive "$released" helm/ullage docs/monitoring | tar --extract --directory "$directory/released"
 
 # save NAME CONTEXT DOCKERFILE: builds an image and saves it for the node. Its layers, and what is mounted, go with this command.
 save() {
@@ -40,11 +46,11 @@ save() {
 }
 version=$(sed -n 's/^appVersion: //p' "$here/../../helm/ullage/Chart.yaml")
 save "ullage:$version" "$packages" "$here/../../packaging/Dockerfile"
-printf 'FROM scratch\nCOPY pause /\nUSER 65535:65535\nENTRYPOINT ["/pause"]\n' >"$directory/images/Dockerfile"
+printf 'FROM scratch\nCOPY catatonit /\nUSER 65535:65535\nENTRYPOINT ["/catatonit", "-P"]\n' >"$directory/images/Dockerfile"
 save localhost/pause:1 "$directory/bin" "$directory/images/Dockerfile"
 
 # The shell stays as the first process: it takes care of those whose parents have ended.
 # shellcheck disable=SC2016
 PYTHONDONTWRITEBYTECODE=1 unshare --mount --net --pid --ipc --uts --fork --kill-child --mount-proc \
-    bash -c '"$@"; exit $?' bash "$python" "$here/chart_test.py" "$directory/bin" "$helm" "$directory/node" "$directory"/images/*.tar
-rm -rf "$directory/node" "$directory/images"
+    bash -c '"$@"; exit $?' bash "$python" "$here/chart_test.py" "$directory" "$@"
+rm -rf "$directory"/{node,images,released}
