@@ -6,8 +6,6 @@ type: application
 version: 0.2.0
 appVersion: 0.2.0
 kubeVersion: ">=1.30.0-0"
-home: https://github.com/ullage/ullage
-sources: [https://github.com/ullage/ullage]
 keywords: [s3, object-storage, storage]
 annotations:
   artifacthub.io/license: Apache-2.0

@@ -428,7 +428,7 @@ metrics:
     disabled: {}
     # -- Labels of all alerts
     additionalRuleLabels: {}
-    # -- Where the page of each alert is; empty: in the project's repository
+    # -- The URL at which you publish docs/runbooks; empty: the alerts link to a placeholder
     runbookUrl: ""
   dashboards:
     # -- Whether Grafana's sidecar gets the dashboards

@@ -44,9 +44,7 @@ with nats_server("secure", "--tls", "--tlscert", "nats.crt", "--tlskey", "nats.k
         arn = admin("target", "add", "nats", name, url, "--subject", "s3")["arn"]
         rules = {"QueueConfigurations": [{"QueueArn": arn, "Events": ["s3:ObjectCreated:*"]}]}
         s3.create_bucket(Bucket=name)
-        s3.put_bucket_notification_configuration(
-            Bucket=name, NotificationConfiguration=rules, SkipDestinationValidation=True
-        )
+        s3.put_bucket_notification_configuration(Bucket=name, NotificationConfiguration=rules, SkipDestinationValidation=True)
         s3.put_object(Bucket=name, Key="key", Body=b"x")
 
     def delivered() -> set[str]:
