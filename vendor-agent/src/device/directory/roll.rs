@@ -2,6 +2,7 @@
 //! go where is the device's.
 
 use super::{DirectoryDevice, SEGMENT_BYTES_MIN};
+use crate::device::reclaim::Reclaim;
 use crate::device::segment::{self, Batch, Writable};
 use crate::device::{DeviceError, Purpose};
 use crate::sync::lock;
@@ -48,7 +49,10 @@ impl DirectoryDevice {
         } else {
             0
         };
-        if allocated + bytes + reserve > self.capacity() {
+        // Earlier releases counted punched holes as free on Btrfs, so a device can start above its capacity. Only compaction gets it
+        // below again.
+        let may_exceed = purpose == Purpose::Upkeep && self.reclaim == Reclaim::RewriteSegments;
+        if !may_exceed && allocated + bytes + reserve > self.capacity() {
             return Err(DeviceError::Full { device: self.id });
         }
         let path = self

@@ -56,6 +56,19 @@ fn a_segment_has_no_successor_before_it_is_complete_on_the_medium() {
 }
 
 #[test]
+fn a_btrfs_device_above_its_capacity_can_still_be_compacted() {
+    let home = tempfile::tempdir().unwrap();
+    let mut device = new_device(home.path());
+    device.reclaim = Reclaim::RewriteSegments;
+    let batch: Vec<Record> = (0..12).map(|_| record(10_000)).collect();
+    device.put_batch(&batch, Purpose::Store).unwrap();
+    device.options.capacity = SEGMENT_BYTES_MIN;
+    let rejected = device.put_batch(&batch, Purpose::Store);
+    assert!(matches!(rejected, Err(DeviceError::Full { .. })), "{rejected:?}");
+    device.put_batch(&batch, Purpose::Upkeep).unwrap();
+}
+
+#[test]
 fn a_batch_goes_on_in_the_next_segment_and_leaves_nothing_unfinished() {
     let home = tempfile::tempdir().unwrap();
     let device = new_device(home.path());
