@@ -245,6 +245,7 @@ async fn object(
         // Stores share no error code for this: MinIO, for one, returns InvalidRequestParameter.
         && matches!(error.status(), Some(StatusCode::BAD_REQUEST | StatusCode::NOT_IMPLEMENTED))
         && !error.is_transient()
+        && !error.code().is_some_and(is_transit_error)
     {
         copy.checksum = None;
         result = Box::pin(copy.send()).await;

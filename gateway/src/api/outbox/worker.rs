@@ -26,8 +26,8 @@ use ullage_model::namespace::outbox::{ENTRIES_PER_PAGE, OutboxCommand, Outcome, 
 /// Deliveries to one target at one time.
 const IN_FLIGHT: usize = 16;
 const RETRIES_IN_FLIGHT: usize = IN_FLIGHT / 2;
-/// After an outage of this length the queue is released to other gateways, which may be able to reach the target.
-const OUTAGE_PER_CLAIM: Duration = Duration::from_secs(300);
+/// When every attempt has failed for this long, the queue is released to other gateways, which may do better.
+const FAILING_PER_CLAIM: Duration = Duration::from_secs(300);
 /// An entry that keeps failing is logged once, when it fails again after this many failures.
 const FAILURES_BEFORE_WARNING: u32 = 2;
 /// Between looks at a queue that was busy just now. The pause grows to [`LOOK`].
@@ -52,6 +52,7 @@ pub(super) async fn run(shared: Arc<ApiContext>, store: Arc<Store>, metrics: Out
         running_retries: 0,
         backoff: Backoff::none(),
         outage_since: None,
+        failing_since: None,
         error: None,
     };
     let ended = if worker.target.queue.is_removed {
@@ -124,6 +125,8 @@ struct Worker {
     backoff: Backoff,
     /// Since when every attempt has ended in a failure of the whole target.
     outage_since: Option<Instant>,
+    /// Since when every attempt has failed, for whatever reason.
+    failing_since: Option<Instant>,
     /// The latest failure, while any entry is being retried.
     error: Option<String>,
     /// The error that the queue's row shows.
@@ -133,14 +136,18 @@ struct Worker {
 impl Worker {
     async fn deliver(&mut self) -> Result<(), Error> {
         let mut busy = Instant::now();
-        while self.outage_since.is_none_or(|it| it.elapsed() < OUTAGE_PER_CLAIM) || !self.running.is_empty() {
+        let is_recent = |since: Option<Instant>| since.is_none_or(|it| it.elapsed() < FAILING_PER_CLAIM);
+        while is_recent(self.failing_since) || !self.running.is_empty() {
             if self.scan().await? {
                 busy = Instant::now();
             }
             if self.backlog.is_empty() && busy.elapsed() > IDLE_MAX {
                 return Ok(());
             }
-            self.start_due();
+            // Probes of a target that hangs overlap, so they must stop before the queue can be released.
+            if is_recent(self.outage_since) {
+                self.start_due();
+            }
             let mut ended = tokio::select! {
                 Some(ended) = self.running.join_next() => Some(ended),
                 () = sleep((busy.elapsed() / 4).clamp(LOOK_BUSY, LOOK)) => continue,
@@ -244,6 +251,9 @@ impl Worker {
     fn record(&mut self, attempt: Attempt, result: Result<Outcome, Failure>) -> Option<(u64, Outcome)> {
         self.running_retries -= usize::from(attempt.backoff.failures > 0);
         self.metrics.tried(&self.target, result.as_ref().ok());
+        self.failing_since = result
+            .is_err()
+            .then(|| self.failing_since.unwrap_or_else(Instant::now));
         self.outage_since = match result {
             Err(Failure::Temporary(_)) => self.outage_since.or_else(|| Some(Instant::now())),
             _ => None,
