@@ -117,7 +117,15 @@ impl Issuers {
 async fn fetch_keys(issuer: &str, listed: &[Url], files: OidcFiles) -> Fetched<Vec<Key>> {
     let read = tokio::task::spawn_blocking(move || (files.certificates(), files.bearer_token()));
     let (certificates, token) = read.await?;
-    let (certificates, token) = (certificates?, token?.filter(|token| token.issuer == issuer));
+    // The token belongs to one issuer at most, and must not keep the others from working.
+    let token = token.unwrap_or_else(|error| {
+        warn!(
+            issuer,
+            error, "fetching OpenID Connect keys without a bearer token"
+        );
+        None
+    });
+    let (certificates, token) = (certificates?, token.filter(|token| token.issuer == issuer));
     let discovery = Url::parse(&format!("{issuer}/.well-known/openid-configuration"))?;
     let discovery = fetch(discovery, &certificates, token.as_ref()).await?;
     if discovery["issuer"].as_str().map(|it| it.trim_end_matches('/')) != Some(issuer) {
