@@ -28,6 +28,8 @@ pub(super) struct Budget {
     is_exhausted: Cell<bool>,
     /// Set when the current decision needed a policy variable that has several values.
     met_ambiguous_variable: Cell<bool>,
+    /// Set when the current statement needed a policy variable whose value is known only later in the request.
+    pub(super) met_unknown_variable: Cell<bool>,
     conditions: RefCell<HashMap<CacheKey, Option<bool>>>,
 }
 
@@ -44,6 +46,7 @@ impl Budget {
             granted: steps,
             is_exhausted: Cell::new(false),
             met_ambiguous_variable: Cell::new(false),
+            met_unknown_variable: Cell::new(false),
             conditions: RefCell::default(),
         }
     }

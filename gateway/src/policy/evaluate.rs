@@ -244,7 +244,9 @@ impl<'a> Pass<'a> {
     }
 
     fn applies_to(&self, context: Context<'_>, statement: &Statement) -> bool {
-        statement.is_about(self.ask, context).unwrap_or_else(|| {
+        let applies = statement.is_about(self.ask, context);
+        let is_unknown = context.budget.met_unknown_variable.take();
+        applies.filter(|_| !is_unknown).unwrap_or_else(|| {
             self.met_unknown.set(true);
             self.unknown_holds
         })

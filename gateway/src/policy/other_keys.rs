@@ -177,7 +177,7 @@ fn can_have_claim(principals: &Whom, name: &str) -> bool {
                 .split_once(":oidc-provider/")
                 .map_or(provider.as_str(), |(_, issuer)| issuer);
             let claim = after(name, issuer).and_then(|rest| rest.strip_prefix(':'));
-            claim.is_some_and(|claim| !claim.is_empty())
+            claim.is_some_and(|claim| !claim.is_empty() && !is_in(&["exp", "nbf"], claim))
         }
         Named::Everybody => of_any_issuer,
         // A web identity's session may assume another role.

@@ -185,6 +185,10 @@ impl Variable {
                 context.budget.note_ambiguous_variable();
                 None
             }
+            Fact::Unknown if self.key == ConditionKey::KmsKeyId => {
+                context.budget.met_unknown_variable.set(true);
+                None
+            }
             Fact::Absent | Fact::Unknown | Fact::Many(_) => self.default.as_deref().map(Cow::Borrowed),
         }
     }
@@ -230,7 +234,7 @@ fn strip_first<'t>(run: &[Piece<'_>], text: &'t str, budget: &Budget) -> Option<
     };
     loop {
         let found = memmem::find(rest.as_bytes(), first.as_bytes());
-        if !budget.spend(3 + (first.len() + found.unwrap_or(rest.len())) / 8) {
+        if !budget.spend(3 + (first.len() + found.unwrap_or(rest.len())) / 32) {
             return None;
         }
         // One valid UTF-8 text can occur in another only at a character boundary.

@@ -98,6 +98,19 @@ async fn a_key_is_recognized_however_the_request_names_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_key_can_be_used_as_a_policy_variable() {
+    let (vault, arn) = start().await;
+    let condition = json!({"StringEquals": {"aws:Referer": format!("${{{CONDITION_KEY}}}")}});
+    vault
+        .set_policy(statement("Deny", "s3:PutObject", condition))
+        .await;
+    for (key, status) in [("old", 403), ("new", 200)] {
+        let headers = [&with_key(key)[..], &[("referer", arn.as_str())]].concat();
+        vault.check("ann", "PUT /vault/k", &headers, status).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn parts_appends_and_renames_are_checked_with_the_key_that_they_inherit() {
     let (vault, arn) = start().await;
     let ann = vault.ann();

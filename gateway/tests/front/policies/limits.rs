@@ -55,7 +55,7 @@ async fn a_policy_of_the_maximum_size_allows_deleting_a_thousand_keys() {
     let statements = json!(statements);
     assert!(statements.to_string().len() > 18_000);
     vault.set_policy(statements).await;
-    let mut objects = keys(999, &"long/path/".repeat(20));
+    let mut objects = keys(999, &"long/path/".repeat(100));
     objects.push("<Key>any/hold-89/k</Key>".to_owned());
     let referer = format!("https://www.other.example/{}", "page/".repeat(400));
     let answer = vault.delete("ann", &[("referer", &referer)], &objects).await;

@@ -134,6 +134,7 @@ async fn a_key_that_can_never_be_set_is_rejected_when_stored_but_still_loads() {
         (&in_trust, "id.example.com:email", true),
         (&in_trust, "aws:PrincipalOrgID", true),
         (&in_trust, "iam:ResourceTag/team", true),
+        (&in_trust, "id.example.com:exp", false),
         (&in_trust, "other.example.com:email", false),
         (&in_trust, "https://id.example.com:sub", false),
         (&in_trust, "sts:ExternalIdd", false),
