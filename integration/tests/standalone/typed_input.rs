@@ -127,7 +127,7 @@ users:
         "StringLike": {"aws:ResourceAccount": "000000000002"},
         "Bool": {"aws:SecureTransport": "false"},
         "Null": {"s3:delimiter": "true"},
-        "NumericLessThan": {"s3:max-keys": "1e+06"},
+        "NumericLessThan": {"s3:max-keys": "1000000"},
     });
     let statement = |sid| json!({"Sid": sid, "Effect": "Deny", "Action": "s3:*", "Resource": "*", "Condition": conditions});
     assert_eq!(

@@ -14,8 +14,25 @@ use serde_saphyr::{
 use std::fmt;
 use ullage_model::parse_error::{describe_type, is_field_name, redact};
 
-/// Condition operators whose values are booleans, so that YAML's `yes` and `no` mean `true` and `false`.
-const BOOLEAN_OPERATORS: [&str; 3] = ["Bool", "BoolIfExists", "Null"];
+/// How a condition operator reads its values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Operand {
+    Text,
+    /// YAML's `yes` and `no` mean `true` and `false`.
+    Boolean,
+    /// `1e+06` is written out, because gateways before format level 7 cannot read an exponent in a string.
+    Number,
+}
+
+impl Operand {
+    fn of(operator: &str) -> Self {
+        match operator.rsplit(':').next().unwrap_or_default() {
+            "Bool" | "BoolIfExists" | "Null" => Self::Boolean,
+            name if name.starts_with("Numeric") || name.starts_with("Date") => Self::Number,
+            _ => Self::Text,
+        }
+    }
+}
 
 /// Any YAML value with its position.
 #[derive(Debug, Deserialize)]
@@ -105,31 +122,33 @@ impl Node {
 
     /// Converts a policy, or a part of one, to JSON in which every scalar is a string with the text from `source`.
     pub(super) fn to_json(&self, source: &str) -> Result<Value, String> {
-        self.convert(source, false)
+        self.convert(source, Operand::Text)
     }
 
-    fn convert(&self, source: &str, expects_boolean: bool) -> Result<Value, String> {
+    fn convert(&self, source: &str, operand: Operand) -> Result<Value, String> {
         Ok(match &self.0.value {
             Content::Empty => Value::Null,
             Content::Text(text) => text.as_str().into(),
-            Content::Boolean(value) if expects_boolean => value.to_string().into(),
+            Content::Boolean(value) if operand == Operand::Boolean => value.to_string().into(),
             Content::Number | Content::Boolean(_) => {
                 let text = self.text_in(source);
-                text.ok_or_else(|| self.error("put this value in quotes"))?.into()
+                let text = text.ok_or_else(|| self.error("put this value in quotes"))?;
+                match text.parse::<f64>() {
+                    Ok(number) if operand == Operand::Number => number.to_string().into(),
+                    _ => text.into(),
+                }
             }
             Content::List(items) => {
-                let items = items.iter().map(|item| item.convert(source, expects_boolean));
+                let items = items.iter().map(|item| item.convert(source, operand));
                 Value::Array(items.collect::<Result<_, _>>()?)
             }
             Content::Mapping(entries) => {
                 let entries = entries.iter().map(|(key, value)| {
-                    let operator = key.value.rsplit(':').next().unwrap_or_default();
-                    let is_boolean =
-                        BOOLEAN_OPERATORS.contains(&operator) && matches!(value.0.value, Content::Mapping(_));
-                    Ok((
-                        key.value.clone(),
-                        value.convert(source, expects_boolean || is_boolean)?,
-                    ))
+                    let operand = match value.0.value {
+                        Content::Mapping(_) => Operand::of(&key.value),
+                        _ => operand,
+                    };
+                    Ok((key.value.clone(), value.convert(source, operand)?))
                 });
                 Value::Object(entries.collect::<Result<_, String>>()?)
             }
