@@ -117,7 +117,8 @@ fn status_of(rejection: &Rejection) -> StatusCode {
         Rejection::Reservation {
             problem: ReservationProblem::Foreign,
             ..
-        } => StatusCode::FORBIDDEN,
+        }
+        | Rejection::Limit(_) => StatusCode::FORBIDDEN,
         _ => StatusCode::BAD_REQUEST,
     }
 }

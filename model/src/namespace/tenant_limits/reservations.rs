@@ -15,6 +15,7 @@ use crate::fat::reservation::{self, RESERVATION_LEVEL};
 use crate::fat::rows::ReservationRow;
 use crate::ids::{ReservationId, UserId};
 use crate::namespace::identity::{self, AccountId, AccountName};
+use crate::namespace::rows::ROOT_USER;
 use crate::namespace::{LIMITS_LEVEL, keys};
 use crate::rejection::{Rejection, ReservationProblem};
 use crate::step::{ReadRows, Step, Stop};
@@ -144,7 +145,7 @@ pub(crate) fn set_first_default<R: Read>(step: &mut Step<'_, R>, from: u32, to: 
 
 fn holder(rows: &impl Read, user: UserId) -> Result<LimitScope, StoreError> {
     let own = LimitScope::User(user);
-    if get(rows, own)?.is_some() || identity::is_operator_made(rows, user)? {
+    if user == ROOT_USER || get(rows, own)?.is_some() || identity::is_operator_made(rows, user)? {
         return Ok(own);
     }
     Ok(LimitScope::Account(AccountId::of(user)))

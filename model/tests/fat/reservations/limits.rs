@@ -67,6 +67,14 @@ fn a_share_is_of_the_space_that_the_class_can_still_use() {
 }
 
 #[test]
+fn the_operators_own_reservations_do_not_count_against_the_first_account() {
+    let (mut world, _, session) = begin(class(1, 0), &["a"]);
+    set_default_limit(&mut world, session, ReservationLimit::Bytes(10 * CHUNK_BYTES_MIN));
+    reserve(&mut world, session, wanted(ROOT, 10));
+    assert_eq!(try_reserve(&mut world, session, wanted(ANNA, 10)), Ok(()));
+}
+
+#[test]
 fn only_the_operator_makes_or_extends_a_reservation_above_the_limit() {
     let (mut world, _, session) = begin(class(1, 0), &["a"]);
     let limit = 10 * CHUNK_BYTES_MIN;
