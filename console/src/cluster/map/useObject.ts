@@ -79,9 +79,11 @@ async function loadObject(name: ObjectName, signal: AbortSignal) {
     admin<FatObject>("GET", "fat/object", { query: name, signal }),
     admin<{ name: string; copies: number }[]>("GET", "classes", { signal }),
   ]);
+  const named = (className: string) => classes.find((it) => it.name === className);
   return {
     ...object,
-    wanted: classes.find((it) => it.name === object.class)?.copies ?? 1,
+    // Amazon's storage classes are placed like STANDARD until the operator defines them.
+    wanted: (named(object.class) ?? named("STANDARD"))?.copies ?? 1,
     fingerprint: object.chunks
       .map((it) => [it.chunk, it.copies.map((copy) => copy.vendor + copy.state)])
       .join(),

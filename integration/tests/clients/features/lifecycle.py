@@ -77,8 +77,10 @@ def check() -> None:
         assert s3.get_object(Bucket="aging", Key=key)["Body"].read() == body, key
     until("the upload is aborted", lambda: "Uploads" not in s3.list_multipart_uploads(Bucket="aging"))
     assert s3.head_object(Bucket="aging", Key="kept")["Expiration"].endswith('00:00:00 GMT", rule-id="kept"')
+    restored = s3.restore_object(Bucket="aging", Key="fewer/own", RestoreRequest={"Days": 1})
+    assert restored["ResponseMetadata"]["HTTPStatusCode"] == 200
     with refused("InvalidObjectState"):
-        s3.restore_object(Bucket="aging", Key="fewer/own", RestoreRequest={"Days": 1})
+        s3.restore_object(Bucket="aging", Key="kept", RestoreRequest={"Days": 1})
 
 
 {"prepare": prepare, "check": check}[sys.argv[1]]()
