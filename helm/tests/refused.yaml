@@ -5,6 +5,8 @@
 - {values: {metad: {config: {raft_heartbeat: 200}}}, says: [metad.config, raft_heartbeat]}
 - {values: {metad: {config: {peers: "a:1"}}}, says: [metad.config, peers]}
 - {values: {metad: {podDisruptionBudget: {maxUnavailable: 2}}}, says: [metad.podDisruptionBudget.maxUnavailable, majority]}
+- values: {policies: [{name: p, statements: [{effect: Deny, actions: ["s3:*"], resources: ["*"], conditions: {StringEquals: {"aws:PrincipalAccount": 2}}}]}]}
+  says: ["aws:PrincipalAccount", quotes]
 - {values: {gateway: {replicas: 0}}, says: [gateway.replicas]}
 - {values: {gateway: {replicas: two}}, says: [gateway.replicas, integer]}
 - {values: {gateway: {autoscaling: {enabled: true}}}, says: [gateway.resources.requests.cpu]}

@@ -166,7 +166,7 @@ gateway:
     maxUnavailable: 1
   # -- More settings, by the names in `ullage gateway --help`: `{upload_memory: 1GiB}`
   config: {}
-  # -- Requests and limits. S3 Select can take 640Mi more: request 1152Mi where it is used, and set no limit below that
+  # -- Requests and limits. S3 Select can take 896Mi more: request 1408Mi where it is used, and set no limit below that
   resources: {requests: {memory: 512Mi}}
   # -- Annotations of the Pods
   podAnnotations: {}
@@ -360,7 +360,8 @@ classes:
   STANDARD: {copies: 2, zones: 0}
 # -- Buckets: `{name: backups, versioning: enabled, quota: {bytes: 2TiB}, policy: …}`
 buckets: []
-# -- Policies for users and buckets to name: `{name: reader, statements: [{effect: Allow, actions: ["s3:GetObject"], resources: ["*"]}]}`
+# -- Policies for users and buckets to name: `{name: reader, statements: [{effect: Allow, actions: ["s3:GetObject"], resources: ["*"]}]}`.
+# Quote account numbers and other text that looks like a number: Helm converts it before Ullage sees it
 policies: []
 # -- Users: `{accessKey: backup, existingSecret: backup-user, existingSecretKey: secretKey, policy: readwrite}`
 users: []
@@ -386,7 +387,7 @@ backup:
 
 # Jobs that install, upgrade, back up and test.
 jobs:
-  # -- Requests and limits
+  # -- Requests and limits. A backup to S3 holds a part of up to 96Mi in memory: set no limit below 256Mi
   resources: {requests: {memory: 64Mi}}
   # -- Annotations of the Pods
   podAnnotations: {}

@@ -11,6 +11,11 @@
   {{- end }}
 {{- end }}
 
+{{- /* Helm turns an unquoted 000000000002 into 2, and a Deny on that account would deny nothing. */}}
+{{- with regexFind `(?i)"[a-z0-9]+:[a-z]*account":(\[("[^"]*",)*)?[0-9]{1,11}[],}]` (list .Values.policies .Values.users .Values.buckets | toJson) }}
+  {{- fail (printf "the account number under %s in a policy has lost its leading zeros: put it in quotes" (regexFind `^"[^"]*"` .)) }}
+{{- end }}
+
 {{- $metad := .Values.metad }}
 {{- $spare := div (sub (int $metad.replicas) 1) 2 | int }}
 {{- if and $metad.podDisruptionBudget.enabled $spare (gt (int $metad.podDisruptionBudget.maxUnavailable) $spare) }}
