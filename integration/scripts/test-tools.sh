@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Gets the clients and tools that the tests run into target/test-tools: what PyPI has in a Python environment
 # (requirements.txt), the clients for JavaScript beside it (package-lock.json); the AWS CLI 2, rclone, restic, s3fs,
-# Amazon's SDKs for Ruby and Go, Chromium, nats-server, strace, curl, the ext4, XFS and Btrfs tools, iproute2 and nftables
-# from Debian's packages; MinIO's client and server from conda-forge.
+# Amazon's SDKs for Ruby and Go, Chromium, nats-server, systemd-nspawn, strace, curl, the ext4, XFS and Btrfs tools,
+# iproute2 and nftables from Debian's packages; MinIO's client and server from conda-forge.
 # What cannot be had is named: its tests then skip loudly, or fail where CI=true.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -50,6 +50,7 @@ ruby_with_sdk >/dev/null || missing+=(ruby-aws-sdk-s3)
 command -v go >/dev/null 2>&1 || missing+=(golang-go)
 [ -d "$go_libraries/src/github.com/aws/aws-sdk-go-v2/service/s3" ] || missing+=(golang-github-aws-aws-sdk-go-v2-dev)
 command -v chromium >/dev/null 2>&1 || missing+=(chromium)
+command -v systemd-nspawn >/dev/null 2>&1 || missing+=(systemd-container)
 command -v strace >/dev/null 2>&1 || missing+=(strace)
 PATH="$PATH:/usr/sbin:/sbin" command -v mkfs.ext4 >/dev/null 2>&1 || missing+=(e2fsprogs)
 PATH="$PATH:/usr/sbin:/sbin" command -v mkfs.xfs >/dev/null 2>&1 || missing+=(xfsprogs)

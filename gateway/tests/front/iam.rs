@@ -184,7 +184,9 @@ async fn start() -> (Gateway, Keys) {
 async fn beside(gateway: &Gateway, root_secret: &str) -> Gateway {
     let cluster = (gateway.agents.clone(), gateway.metad.clone());
     Gateway::start_in(cluster, Kek::new(&[7; 32]), "127.0.0.1:0", |it| {
-        it.root.secret_key = root_secret.to_owned().into()
+        let mut keys = it.root.get().clone();
+        keys.secret_key = root_secret.to_owned().into();
+        it.root.replace(keys);
     })
     .await
 }

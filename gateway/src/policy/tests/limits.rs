@@ -138,7 +138,8 @@ fn the_largest_set_of_iam_policies_fits_the_budget() {
     // A user and its 10 groups, each with 10 managed policies and inline ones, all near the size limit.
     let resources: Vec<_> = (0..200).map(|n| format!("arn:aws:s3:::b/team-{n}/*")).collect();
     let text = json!({"Statement": {"Effect": "Allow", "Action": "s3:*", "Resource": resources}}).to_string();
-    let mut policies = vec![Arc::new(Policy::parse(&text, PolicyKind::Identity).unwrap()); 121];
+    let policy = Arc::new(Policy::parse(&text, PolicyKind::Identity).unwrap());
+    let mut policies = vec![policy; 121];
     policies.push(Arc::new(Policy::read_write().clone()));
     let ask = Ask {
         principal: &ALICE,
