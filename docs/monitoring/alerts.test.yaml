@@ -271,6 +271,17 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageQuotaFull", severity="info"}', value: 1}
       - {expr: *firing, eval_time: 45m, exp_samples: []}
+  # An account approaches its quota.
+  - interval: 1m
+    input_series:
+      - {series: 'ullage_metad_accounts_near_quota{instance="a"}', values: '0x9 1x30 0x10'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 20m, exp_samples: []}
+      - expr: *firing
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="UllageAccountNearQuota", severity="info"}', value: 1}
+      - {expr: *firing, eval_time: 45m, exp_samples: []}
   # Room runs out.
   - interval: 4m
     input_series:

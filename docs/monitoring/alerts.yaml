@@ -239,6 +239,15 @@ groups:
           summary: "{{ $value }} buckets have used up their quotas"
           description: "Writes to them are refused."
           runbook_url: https://docs.example.org/ullage/runbooks/QuotaFull.md
+      - alert: UllageAccountNearQuota
+        expr: |
+          max by (cluster, namespace) (ullage_metad_accounts_near_quota) > 0
+        for: 15m
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $value }} accounts have used 90 % of their quotas or more"
+          description: "Writes that would exceed a quota are rejected."
+          runbook_url: https://docs.example.org/ullage/runbooks/AccountNearQuota.md
   - name: ullage-bucket-rules
     rules:
       - alert: UllageDeliveriesStuck

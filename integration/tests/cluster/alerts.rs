@@ -80,6 +80,14 @@ async fn lost_vendors_and_full_quotas_show_and_clear() -> anyhow::Result<()> {
     admin.run(&["bucket", "quota", BUCKET, "--none"])?;
     wait_until(&cluster, false, &full).await?;
 
+    // UllageAccountNearQuota
+    let near = [("ullage_metad_accounts_near_quota", "")];
+    for (quota, is_near) in [("9500KiB", true), ("11MiB", false)] {
+        admin.run(&["account", "quota", "000000000000", "--bytes", quota])?;
+        wait_until(&cluster, is_near, &near).await?;
+    }
+    admin.run(&["account", "quota", "000000000000", "--none"])?;
+
     // UllageVendorDead, UllageDataOnLastCopy, UllageRepairStalled
     let of_one = [
         ("ullage_metad_vendor_state", "state=\"dead\""),

@@ -13,7 +13,7 @@ use ullage_model::fat::query::{self, VendorWithRooms};
 use ullage_model::fat::rows::{LeaseState, SessionState, VendorRow, VendorState};
 use ullage_model::ids::VendorId;
 use ullage_model::limits::{BACKLOG_COUNTED_MAX, BUCKETS_COUNTED_MAX};
-use ullage_model::namespace::bucket;
+use ullage_model::namespace::{bucket, tenant_limits};
 use ullage_model::store::{Read, StoreError};
 
 /// The states of vendors, as labels have them.
@@ -41,6 +41,7 @@ struct Gauges {
     release_backlog: IntGauge,
     inline: IntGauge,
     buckets: IntGaugeVec,
+    accounts_near_quota: IntGauge,
     bucket_items: IntGaugeVec,
     object_bytes: IntGaugeVec,
     disk_free: IntGauge,
@@ -126,6 +127,10 @@ impl Gauges {
                 "buckets",
                 "Buckets by what is used of their quotas, counted up to 10000.",
                 &["quota"],
+            )?,
+            accounts_near_quota: one(
+                "accounts_near_quota",
+                "Accounts that store nine tenths of their quota or more.",
             )?,
             bucket_items: many(
                 "bucket_items",
@@ -253,6 +258,7 @@ impl Gauges {
             &self.release_backlog,
             &self.inline,
             &self.buckets,
+            &self.accounts_near_quota,
             &self.bucket_items,
             &self.object_bytes,
             &self.disk_free,
@@ -519,6 +525,8 @@ impl Gauges {
     }
 
     fn read_buckets(&self, rows: &impl Read) -> Result<(), StoreError> {
+        let near_quota = tenant_limits::storage::accounts_near_quota(rows)?;
+        self.accounts_near_quota.set(number(near_quota));
         let totals = bucket::totals(rows, BUCKETS_COUNTED_MAX)?;
         for (quota, buckets) in [
             ("none", totals.without_quota),

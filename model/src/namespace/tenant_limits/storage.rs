@@ -57,6 +57,15 @@ fn quotas(rows: &impl Read) -> Result<Vec<AccountQuotaRow>, StoreError> {
     Ok(found.into_iter().map(|(_, row)| row).collect())
 }
 
+/// Counts the accounts that store nine tenths of their quota or more. Writes usually fail before a quota is filled to the byte.
+///
+/// # Errors
+/// When the store fails.
+pub fn accounts_near_quota(rows: &impl Read) -> Result<u64, StoreError> {
+    let is_near = |row: &&AccountQuotaRow| row.available() <= row.quota / 10;
+    Ok(quotas(rows)?.iter().filter(is_near).count() as u64)
+}
+
 /// Adds up the buckets of each account.
 fn totals(rows: &impl Read) -> Result<BTreeMap<AccountId, u128>, StoreError> {
     let mut totals = BTreeMap::new();
