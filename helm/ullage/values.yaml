@@ -360,8 +360,7 @@ classes:
   STANDARD: {copies: 2, zones: 0}
 # -- Buckets: `{name: backups, versioning: enabled, quota: {bytes: 2TiB}, policy: …}`
 buckets: []
-# -- Policies for users and buckets to name: `{name: reader, statements: [{effect: Allow, actions: ["s3:GetObject"], resources: ["*"]}]}`.
-# Quote account numbers and other text that looks like a number: Helm converts it before Ullage sees it
+# -- Policies for users and buckets to name: `{name: reader, statements: [{effect: Allow, actions: ["s3:GetObject"], resources: ["*"]}]}`. Quote account numbers and other text that looks like a number, because Helm converts it
 policies: []
 # -- Users: `{accessKey: backup, existingSecret: backup-user, existingSecretKey: secretKey, policy: readwrite}`
 users: []
