@@ -257,6 +257,7 @@ fn mistakes_near_a_secret_are_reported_by_position_only() -> anyhow::Result<()> 
     for user in [
         "access_key: ann\n    secret_key: SECRET\n    polcy: none",
         "access_key: ann\n    secret_key: SECRET\n   policy: none",
+        "access_key: ann\n    secret_key: SECRET\n      policy none",
         "access_key: ann\n    secret_key: SECRET\n    secret_key: SECRET",
         "access_key: ann\n    secret_key: \"SECRET\n    policy: none",
         "access_key: ann\n    secret_key: [SECRET]",

@@ -143,7 +143,7 @@ impl Document {
         let Some(tree) = yaml::parse::<Node>(text)? else {
             return Ok(Self::default());
         };
-        tree.reject_absorbed_secrets()?;
+        tree.reject_absorbed_secrets(text)?;
         let mut document: Self = yaml::parse(text)?.unwrap_or_default();
         // This names keys, so it runs after unknown keys, which may be parts of a secret, have been rejected.
         tree.reject_empty_values(&HEADINGS)?;

@@ -162,6 +162,14 @@ impl Node {
         source.get(start..)?.get(..length)
     }
 
+    /// Whether this is text from several lines, which YAML has joined with spaces.
+    fn joins_lines(&self, source: &str) -> bool {
+        matches!(&self.0.value, Content::Text(text) if text.contains(' '))
+            && self
+                .text_in(source)
+                .is_some_and(|typed| typed.trim().contains('\n'))
+    }
+
     /// Rejects empty values, which are usually template variables that were not set. Only `headings` may be empty.
     pub(super) fn reject_empty_values(&self, headings: &[&str]) -> Result<(), String> {
         match &self.0.value {
@@ -188,15 +196,21 @@ impl Node {
     }
 
     /// Rejects a value that has absorbed the `secret_key` after it, as YAML does when the colon or a comma is missing. Later
-    /// messages quote names and policies, and would print the secret with them.
-    pub(super) fn reject_absorbed_secrets(&self) -> Result<(), String> {
+    /// messages quote names and policies, and would print the secret with them. Also rejects a secret that has absorbed the
+    /// line after it, which may be the user's policy.
+    pub(super) fn reject_absorbed_secrets(&self, source: &str) -> Result<(), String> {
         let is_field = |word: &str| word.starts_with("secret_key") || word.starts_with("secretKey");
         match &self.0.value {
             Content::Text(text) if text.split_whitespace().skip(1).any(is_field) => Err(self.error(
                 "this value runs into the `secret_key` after it; check the indentation, the colon and the commas",
             )),
-            Content::List(items) => items.iter().try_for_each(Self::reject_absorbed_secrets),
-            Content::Mapping(entries) => entries.iter().try_for_each(|(_, value)| value.reject_absorbed_secrets()),
+            Content::List(items) => items.iter().try_for_each(|item| item.reject_absorbed_secrets(source)),
+            Content::Mapping(entries) => entries.iter().try_for_each(|(key, value)| {
+                if is_field(&key.value) && value.joins_lines(source) {
+                    return Err(value.error("this value continues on the next line; check the indentation and the colon there"));
+                }
+                value.reject_absorbed_secrets(source)
+            }),
             _ => Ok(()),
         }
     }
