@@ -97,6 +97,13 @@ impl Credentials {
             let profile = variable("AWS_PROFILE");
             return Self::read_profile(Path::new(&file), profile.as_deref().unwrap_or(DEFAULT_PROFILE));
         }
+        if elsewhere {
+            anyhow::bail!(BadConfiguration(
+                "no keys for this store: the AWS variables are for the other store in this command. Give --access-key and \
+                 --secret-key, or --data, or set ULLAGE_ROOT_ACCESS_KEY_FILE and ULLAGE_ROOT_SECRET_KEY_FILE"
+                    .to_owned()
+            ));
+        }
         anyhow::bail!(BadConfiguration(
             "no keys: give --access-key and --secret-key, or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or name a \
              standalone store's directory with --data, or a file with AWS_SHARED_CREDENTIALS_FILE. A gateway's ULLAGE_ROOT_ACCESS_KEY_FILE and \

@@ -6,6 +6,7 @@ use crate::api::s3::refusal::Refusal;
 use crate::data::put::PutError;
 use crate::error::{Error, METAD_OVERLOADED};
 use tracing::{error, warn};
+use ullage_model::fat::class::BUILT_IN;
 use ullage_model::limits;
 use ullage_model::rejection::{Rejection, ReservationProblem};
 
@@ -111,6 +112,12 @@ fn of_rejection(rejection: &Rejection) -> S3Error {
         Rejection::Size(what) => {
             S3Error::new(ErrorCode::InvalidRequest, format!("The object's size: {what}."))
         }
+        Rejection::NoSuchClass(class) if BUILT_IN.contains(&class.as_str()) => S3Error::new(
+            ErrorCode::InvalidStorageClass,
+            "This storage class can be used when the operator has defined it, or has finalized the upgrade of this store: \
+             `ullage admin upgrade finalize`.",
+        )
+        .with("StorageClassRequested", class),
         Rejection::NoSuchClass(class) => {
             S3Error::from(ErrorCode::InvalidStorageClass).with("StorageClassRequested", class)
         }
