@@ -247,7 +247,7 @@ impl Gauges {
         })
     }
 
-    fn all(&self) -> [&dyn Collector; 34] {
+    fn all(&self) -> [&dyn Collector; 35] {
         [
             &self.capacity,
             &self.room,
