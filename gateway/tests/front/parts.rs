@@ -128,7 +128,7 @@ async fn a_part_is_read_by_its_number() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn parts_of_a_full_object_checksum_report_its_type() {
+async fn a_full_object_checksum_and_its_type_come_only_with_a_sole_part() {
     let gateway = Gateway::start().await;
     let client = buckets(&gateway).await;
     let bytes = content(5 * MIB + 7);
@@ -146,7 +146,10 @@ async fn parts_of_a_full_object_checksum_report_its_type() {
         for method in ["GET", "HEAD"] {
             let mode = [("x-amz-checksum-mode", "ENABLED")];
             let part = client.send(method, target, &mode, b"").await.expect(206);
-            assert_eq!(part.header("x-amz-checksum-type"), Some("FULL_OBJECT"));
+            assert_eq!(
+                part.header("x-amz-checksum-type"),
+                checksum.map(|_| "FULL_OBJECT")
+            );
             assert_eq!(part.header("x-amz-checksum-crc32"), checksum, "{method} {target}");
             let plain = client.send(method, target, &[], b"").await.expect(206);
             assert_eq!(plain.header("x-amz-checksum-type"), None);

@@ -173,8 +173,8 @@ impl ObjectInfo {
     }
 
     /// Writes the checksum of the bytes that are sent. A range has none. A part has its own if the object's checksum is
-    /// composite, and the object's if it is the only part. Any other part gets only the checksum type, because clients would
-    /// verify it against the checksum of the whole object.
+    /// composite, and the object's if it is the only part. Any other part has neither a checksum nor its type, as at
+    /// Amazon: clients would verify it against the checksum of the whole object.
     fn write_checksum_of(&self, selected: Option<ByteRange>, reply: &mut Reply) {
         let Some(whole) = &self.checksum else { return };
         let Some(part) = self.part else {
@@ -185,7 +185,7 @@ impl ObjectInfo {
         };
         let checksum = match (whole.kind(), part.of) {
             (_, None) | (ChecksumType::FullObject, Some(1)) => Some(*whole),
-            (ChecksumType::FullObject, Some(_)) => None,
+            (ChecksumType::FullObject, Some(_)) => return,
             (ChecksumType::Composite, Some(_)) => part
                 .checksum
                 .filter(|own| own.algorithm() == whole.checksum.algorithm())
