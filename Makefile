@@ -75,6 +75,8 @@ test-upgrade: build-needs ## A cluster of the release before goes over to today'
 
 test-install: build-needs ## The `cargo install --git` of docs/operations.md, from this clone's last commit (not in CI).
 	$(SCRIPTS)/test-install.sh
+	@# cargo install has moved target/release/ullage away.
+	$(CARGO) build $(FLAGS) --bin ullage
 
 test-compatibility: build ## Other projects' S3 test suites against a store (SUITES='swift moto' for some): needs Debian (not in CI).
 	integration/compatibility/run.sh target/compatibility target/release/ullage $(SUITES)
