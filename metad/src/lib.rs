@@ -9,6 +9,7 @@ pub mod clock;
 pub mod config;
 pub mod error;
 pub mod grants;
+mod health;
 pub mod http;
 pub mod leader;
 pub mod propose;

@@ -8,6 +8,7 @@ pub mod command;
 pub mod decide;
 pub mod digest_tree;
 pub mod fat;
+pub mod health;
 pub mod ids;
 pub mod invariants;
 pub mod limits;

@@ -291,6 +291,8 @@ impl Agent {
                 quarantined,
                 life: Some(self.life()),
                 audits: Some(self.audits.answers()),
+                disks: Default::default(),
+                scrubs: Default::default(),
             },
         )
     }

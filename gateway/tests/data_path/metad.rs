@@ -702,6 +702,9 @@ impl MetadClient for Metad {
                 waiting: Vec::new(),
                 oldest_ms: None,
                 backup: None,
+                health: None,
+                space: Default::default(),
+                scrubs: Vec::new(),
             })
         })
     }

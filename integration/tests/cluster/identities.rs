@@ -583,6 +583,8 @@ async fn a_vendor_speaks_for_itself_only() -> anyhow::Result<()> {
         quarantined: Default::default(),
         life: None,
         audits: None,
+        disks: Default::default(),
+        scrubs: Default::default(),
     };
     for node in &cluster.metads {
         let target = metad_at(node.address);

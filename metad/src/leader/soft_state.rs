@@ -10,6 +10,8 @@ use ullage_model::ids::{CopyId, LeaseId, SessionId, VendorId};
 use ullage_model::limits::COPIES_PER_BATCH;
 use ullage_model::wire::agent::{DeviceState, Heartbeat};
 use ullage_model::wire::chunk::PublicKey;
+use ullage_model::wire::disks::DiskReport;
+use ullage_model::wire::scrub::ScrubReport;
 use ullage_model::wire::upkeep::{Quarantined, Relief, ScrubState};
 
 /// Orders that are remembered as sent to a vendor, at most; the others are looked up when they are
@@ -31,6 +33,10 @@ pub struct Seen {
     pub scrub: ScrubState,
     /// What it keeps of earlier epochs.
     pub quarantined: Quarantined,
+    /// The file systems below its devices.
+    pub disks: DiskReport,
+    /// Its urgent scrubs.
+    pub scrubs: ScrubReport,
 }
 
 /// Where an erase order stands in its vendor's queue: release index, copy.
@@ -101,6 +107,8 @@ impl SoftState {
             relief: heartbeat.relief.clone(),
             scrub: heartbeat.scrub,
             quarantined: heartbeat.quarantined,
+            disks: heartbeat.disks.clone(),
+            scrubs: heartbeat.scrubs.clone(),
         };
         let before = lock(&self.vendors).insert(heartbeat.vendor, seen);
         before.is_some_and(|before| at.saturating_sub(before.at) < steady)
@@ -273,6 +281,8 @@ mod tests {
             quarantined: Default::default(),
             life: None,
             audits: None,
+            disks: Default::default(),
+            scrubs: Default::default(),
         };
         let second = Duration::from_secs;
         assert!(!soft.heard(&heartbeat, second(10), second(5)));
@@ -311,6 +321,8 @@ mod tests {
             quarantined: Default::default(),
             life: None,
             audits: None,
+            disks: Default::default(),
+            scrubs: Default::default(),
         };
         let second = Duration::from_secs;
         let free = |heartbeat: &Heartbeat| {

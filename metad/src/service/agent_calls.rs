@@ -378,6 +378,8 @@ impl Metad {
             founded: query::life(&rows).map_err(unavailable)?.founded,
             audits: leadership.audits.orders(vendor),
             receipts: signed.into_iter().map(|(_, copy)| copy).collect(),
+            findings: Vec::new(),
+            scrubs: Default::default(),
         };
         Ok((reply, busy))
     }

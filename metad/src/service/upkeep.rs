@@ -66,6 +66,9 @@ impl Metad {
                 waiting: leadership.moves.lock().waiting.clone().into_iter().collect(),
                 oldest_ms: oldest(&rows)?,
                 backup: query::backup_time(&rows)?,
+                health: Some(self.evaluate_health(&leadership, &rows)?),
+                space: Default::default(),
+                scrubs: Vec::new(),
             })
         };
         read().map_err(unavailable)

@@ -314,6 +314,8 @@ impl Vendor {
             quarantined: Default::default(),
             life: None,
             audits: self.audits.lock().unwrap().clone(),
+            disks: Default::default(),
+            scrubs: Default::default(),
         };
         let reply = node.metad.heartbeat(heartbeat).await?;
         self.outcomes.lock().unwrap().drain(..taken);

@@ -33,6 +33,8 @@ fn report(vendor: VendorId) -> Heartbeat {
         quarantined: Default::default(),
         life: None,
         audits: None,
+        disks: Default::default(),
+        scrubs: Default::default(),
     }
 }
 

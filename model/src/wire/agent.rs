@@ -2,16 +2,21 @@
 //! the replies, and the judgement of copies whose lease has closed.
 
 mod level4;
+mod level5;
 
 use crate::cluster_time::ClusterTime;
 use crate::codec::{extends, follows};
+use crate::health::Finding;
 use crate::ids::{ClusterId, CopyId, DeviceId, Digest, Epoch, LeaseId, Life, VendorId};
 use crate::wire::audit::{AuditAnswer, AuditOrder};
 use crate::wire::chunk::{PublicKey, Signature};
+use crate::wire::disks::DiskReport;
+use crate::wire::scrub::{ScrubOrders, ScrubReport};
 use crate::wire::upkeep::{Quarantined, Relief, ScrubState, SendOrder, Sent};
 use serde::{Deserialize, Serialize};
 
 pub use level4::{Heartbeat4, HeartbeatReply4};
+pub use level5::{Heartbeat5, HeartbeatReply5};
 
 /// What the FAT knows of a vendor's room, as its operator configured it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -175,6 +180,10 @@ pub struct Heartbeat {
     /// Answers to [`HeartbeatReply::audits`], until a report that carried them was answered. `None` of vendors that know no
     /// audits.
     pub audits: Option<Vec<AuditAnswer>>,
+    /// The file systems below its devices. Empty before format level 7.
+    pub disks: DiskReport,
+    /// Its urgent scrubs. Empty before format level 7.
+    pub scrubs: ScrubReport,
 }
 
 /// [`Heartbeat`] at format level 3.
@@ -296,6 +305,10 @@ pub struct HeartbeatReply {
     /// Those of [`HeartbeatReply::erase`] whose erasure somebody wants to have signed: the vendor does not sign while a device that is
     /// away has pieces of them.
     pub receipts: Vec<CopyId>,
+    /// Health findings about this vendor and its devices, for its own log.
+    pub findings: Vec<Finding>,
+    /// Scrubs that the vendor is to run.
+    pub scrubs: ScrubOrders,
 }
 
 /// The leader's word to a vendor that was told to end.

@@ -3,6 +3,7 @@
 pub mod agent;
 pub mod audit;
 pub mod chunk;
+pub mod disks;
 pub mod enrol;
 pub mod leader;
 pub mod members;
@@ -10,4 +11,5 @@ pub mod metad;
 pub mod probe;
 pub mod proof;
 pub mod routes;
+pub mod scrub;
 pub mod upkeep;

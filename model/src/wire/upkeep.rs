@@ -4,9 +4,12 @@
 use crate::cluster_time::WallTime;
 use crate::codec::{extends, follows, versioned};
 use crate::fat::rows::{ChunkCounts, CopyPlace, Health, MoveReason, VendorPlan};
+use crate::health::HealthReport;
 use crate::ids::{ChunkId, CopyId, Digest, LeaseId, Life, VendorId};
 use crate::wire::agent::Leave;
 use crate::wire::chunk::{ChunkHeader, ChunkRefusal, SignedReceipts};
+use crate::wire::disks::SpaceReport;
+use crate::wire::scrub::ScrubReport;
 use serde::{Deserialize, Serialize};
 
 /// The leader's word to a vendor: verify your copy and send it on. It comes again with every answer until the vendor
@@ -260,7 +263,36 @@ pub struct UpkeepReply {
     pub oldest_ms: Option<u64>,
     /// When the last backup of the metadata was begun, if there was one.
     pub backup: Option<WallTime>,
+    /// The health of the store. `None` from a leader of a release before format level 7.
+    pub health: Option<HealthReport>,
+    /// The space that vendors really have.
+    pub space: SpaceReport,
+    /// The urgent scrubs of each vendor, as last reported.
+    pub scrubs: Vec<(VendorId, ScrubReport)>,
 }
+
+/// [`UpkeepReply`] at format level 4.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpkeepReply2 {
+    /// See [`UpkeepReply::chunks`].
+    pub chunks: Option<ChunkCounts>,
+    /// See [`UpkeepReply::surveying`].
+    pub surveying: bool,
+    /// See [`UpkeepReply::vendors`].
+    pub vendors: Vec<VendorUpkeep>,
+    /// See [`UpkeepReply::moves`].
+    pub moves: Vec<MovesDone>,
+    /// See [`UpkeepReply::waiting`].
+    pub waiting: Vec<(String, u64)>,
+    /// See [`UpkeepReply::oldest_ms`].
+    pub oldest_ms: Option<u64>,
+    /// See [`UpkeepReply::backup`].
+    pub backup: Option<WallTime>,
+}
+
+extends!(UpkeepReply2 { chunks, surveying, vendors, moves, waiting, oldest_ms, backup } by UpkeepReply {
+    health: None, space: SpaceReport::default(), scrubs: Vec::new()
+});
 
 /// [`UpkeepReply`] at format level 3.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -279,7 +311,7 @@ pub struct UpkeepReply1 {
     pub oldest_ms: Option<u64>,
 }
 
-impl From<UpkeepReply1> for UpkeepReply {
+impl From<UpkeepReply1> for UpkeepReply2 {
     fn from(old: UpkeepReply1) -> Self {
         Self {
             chunks: old.chunks,
@@ -293,8 +325,8 @@ impl From<UpkeepReply1> for UpkeepReply {
     }
 }
 
-impl From<&UpkeepReply> for UpkeepReply1 {
-    fn from(new: &UpkeepReply) -> Self {
+impl From<&UpkeepReply2> for UpkeepReply1 {
+    fn from(new: &UpkeepReply2) -> Self {
         Self {
             chunks: new.chunks,
             surveying: new.surveying,
@@ -313,4 +345,5 @@ versioned!(
     OfferReply,
     UpkeepReply1 as "UpkeepReply",
 );
-follows!(UpkeepReply after UpkeepReply1, level 4);
+follows!(UpkeepReply2 after UpkeepReply1, level 4);
+follows!(UpkeepReply after UpkeepReply2, level 7);

@@ -27,7 +27,7 @@ use ullage_model::wire::metad::{
     SpanPlace, UploadedPart, UploadsReply, UploadsRequest, VendorInfo, VersionsReply, VersionsRequest,
 };
 use ullage_model::wire::upkeep::{
-    MovesDone, Quarantined, Relief, ScrubState, Strain, UpkeepReply, VendorUpkeep,
+    MovesDone, Quarantined, Relief, ScrubState, Strain, UpkeepReply2, VendorUpkeep,
 };
 
 const VENDOR: VendorId = VendorId(9);
@@ -428,7 +428,7 @@ fn what_keeps_gateways_of_earlier_releases_going() {
         finished_ago_s: Some(300),
         copies: 5,
     };
-    let upkeep = UpkeepReply {
+    let upkeep = UpkeepReply2 {
         chunks: Some(ChunkCounts {
             full: 300,
             misplaced: 2,

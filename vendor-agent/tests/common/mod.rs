@@ -285,6 +285,8 @@ impl MetadClient for FakeMetad {
                 founded: state.founded,
                 audits: state.audits.clone(),
                 receipts: state.receipts.iter().copied().collect(),
+                findings: Vec::new(),
+                scrubs: Default::default(),
             })
         });
         Box::pin(async move { reply })

@@ -224,6 +224,9 @@ mod tests {
                 .collect(),
             oldest_ms: None,
             backup: None,
+            health: None,
+            space: Default::default(),
+            scrubs: Vec::new(),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Reports of vendors and their answers as they were at format level 4.
 
 use super::{
-    ClosedLeases, CommandOutcome, DamagedCopy, DeviceReport, Directory, Heartbeat, HeartbeatReply, Leave,
+    ClosedLeases, CommandOutcome, DamagedCopy, DeviceReport, Directory, Heartbeat5, HeartbeatReply5, Leave,
 };
 use crate::cluster_time::ClusterTime;
 use crate::codec::{extends, follows};
@@ -10,79 +10,79 @@ use crate::wire::chunk::PublicKey;
 use crate::wire::upkeep::{Quarantined, Relief, ScrubState, SendOrder, Sent};
 use serde::{Deserialize, Serialize};
 
-/// [`Heartbeat`] at format level 4.
+/// [`super::Heartbeat`] at format level 4.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Heartbeat4 {
-    /// See [`Heartbeat::vendor`].
+    /// See [`Heartbeat5::vendor`].
     pub vendor: VendorId,
-    /// See [`Heartbeat::devices`].
+    /// See [`Heartbeat5::devices`].
     pub devices: Vec<DeviceReport>,
-    /// See [`Heartbeat::in_flight_bytes`].
+    /// See [`Heartbeat5::in_flight_bytes`].
     pub in_flight_bytes: u64,
-    /// See [`Heartbeat::outcomes`].
+    /// See [`Heartbeat5::outcomes`].
     pub outcomes: Vec<CommandOutcome>,
-    /// See [`Heartbeat::damaged`].
+    /// See [`Heartbeat5::damaged`].
     pub damaged: Vec<DamagedCopy>,
-    /// See [`Heartbeat::found`].
+    /// See [`Heartbeat5::found`].
     pub found: Vec<CopyId>,
-    /// See [`Heartbeat::directory`].
+    /// See [`Heartbeat5::directory`].
     pub directory: u64,
-    /// See [`Heartbeat::sent`].
+    /// See [`Heartbeat5::sent`].
     pub sent: Vec<Sent>,
-    /// See [`Heartbeat::relief`].
+    /// See [`Heartbeat5::relief`].
     pub relief: Option<Relief>,
-    /// See [`Heartbeat::scrub`].
+    /// See [`Heartbeat5::scrub`].
     pub scrub: ScrubState,
-    /// See [`Heartbeat::release`].
+    /// See [`Heartbeat5::release`].
     pub release: String,
-    /// See [`Heartbeat::leaving`].
+    /// See [`Heartbeat5::leaving`].
     pub leaving: bool,
-    /// See [`Heartbeat::quarantined`].
+    /// See [`Heartbeat5::quarantined`].
     pub quarantined: Quarantined,
-    /// See [`Heartbeat::life`].
+    /// See [`Heartbeat5::life`].
     pub life: Option<Life>,
 }
 
-/// [`HeartbeatReply`] at format level 4.
+/// [`super::HeartbeatReply`] at format level 4.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeartbeatReply4 {
-    /// See [`HeartbeatReply::epoch`].
+    /// See [`HeartbeatReply5::epoch`].
     pub epoch: Epoch,
-    /// See [`HeartbeatReply::term`].
+    /// See [`HeartbeatReply5::term`].
     pub term: u64,
-    /// See [`HeartbeatReply::cluster_time`].
+    /// See [`HeartbeatReply5::cluster_time`].
     pub cluster_time: ClusterTime,
-    /// See [`HeartbeatReply::issuers`].
+    /// See [`HeartbeatReply5::issuers`].
     pub issuers: Vec<PublicKey>,
-    /// See [`HeartbeatReply::revoked`].
+    /// See [`HeartbeatReply5::revoked`].
     pub revoked: Vec<VendorId>,
-    /// See [`HeartbeatReply::directory`].
+    /// See [`HeartbeatReply5::directory`].
     pub directory: Option<Directory>,
-    /// See [`HeartbeatReply::closed`].
+    /// See [`HeartbeatReply5::closed`].
     pub closed: ClosedLeases,
-    /// See [`HeartbeatReply::close`].
+    /// See [`HeartbeatReply5::close`].
     pub close: Vec<LeaseId>,
-    /// See [`HeartbeatReply::erase`].
+    /// See [`HeartbeatReply5::erase`].
     pub erase: Vec<CopyId>,
-    /// See [`HeartbeatReply::interval_ms`].
+    /// See [`HeartbeatReply5::interval_ms`].
     pub interval_ms: u64,
-    /// See [`HeartbeatReply::leader`].
+    /// See [`HeartbeatReply5::leader`].
     pub leader: u64,
-    /// See [`HeartbeatReply::send`].
+    /// See [`HeartbeatReply5::send`].
     pub send: Vec<SendOrder>,
-    /// See [`HeartbeatReply::leave`].
+    /// See [`HeartbeatReply5::leave`].
     pub leave: Option<Leave>,
-    /// See [`HeartbeatReply::quarantine_ends`].
+    /// See [`HeartbeatReply5::quarantine_ends`].
     pub quarantine_ends: Epoch,
-    /// See [`HeartbeatReply::founded`].
+    /// See [`HeartbeatReply5::founded`].
     pub founded: u64,
 }
 
 extends!(Heartbeat4 {
     vendor, devices, in_flight_bytes, outcomes, damaged, found, directory, sent, relief, scrub, release, leaving, quarantined, life
-} by Heartbeat { audits: None });
-follows!(Heartbeat after Heartbeat4, level 5);
+} by Heartbeat5 { audits: None });
+follows!(Heartbeat5 after Heartbeat4, level 5);
 extends!(HeartbeatReply4 {
     epoch, term, cluster_time, issuers, revoked, directory, closed, close, erase, interval_ms, leader, send, leave, quarantine_ends, founded
-} by HeartbeatReply { audits: Vec::new(), receipts: Vec::new() });
-follows!(HeartbeatReply after HeartbeatReply4, level 5);
+} by HeartbeatReply5 { audits: Vec::new(), receipts: Vec::new() });
+follows!(HeartbeatReply5 after HeartbeatReply4, level 5);

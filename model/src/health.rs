@@ -1,0 +1,260 @@
+//! Health findings: what is wrong with a store, where, and what the operator should do about it.
+//!
+//! The leader of the metadata service evaluates health. `status`, `doctor`, the console and the metric
+//! `ullage_health_finding` only display its findings. Each [`Code`] is declared once, with its severity and whether it
+//! makes the store unhealthy. A [`Finding`] carries these as values, so that a process of an older release can display
+//! a code that it does not know.
+
+use crate::ids::{DeviceId, VendorId};
+use serde::{Deserialize, Serialize};
+
+/// How urgent a finding is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Severity {
+    /// Nothing is wrong: planned work, or advice.
+    Info,
+    /// Requests succeed, but an operator should act.
+    Warning,
+    /// Requests fail, or one more failure loses data.
+    Critical,
+}
+
+impl Severity {
+    /// The value of the JSON field and of the metric's label.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Info => "info",
+            Self::Warning => "warning",
+            Self::Critical => "critical",
+        }
+    }
+}
+
+macro_rules! codes {
+    ($($(#[$doc:meta])+ $code:ident = $name:literal, $severity:ident, unhealthy: $unhealthy:literal;)+) => {
+        /// The kind of a finding. Its name is part of the admin API and of the metrics, and never changes.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub enum Code {
+            $($(#[$doc])+ $code,)+
+        }
+
+        impl Code {
+            /// Every code.
+            pub const ALL: &'static [Self] = &[$(Self::$code),+];
+
+            /// The value of the JSON field and of the metric's label.
+            #[must_use]
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(Self::$code => $name,)+
+                }
+            }
+
+            /// How urgent findings with this code are.
+            #[must_use]
+            pub fn severity(self) -> Severity {
+                match self {
+                    $(Self::$code => Severity::$severity,)+
+                }
+            }
+
+            /// Whether a class in use cannot be written, a chunk cannot be read, or the configured redundancy does not
+            /// hold.
+            #[must_use]
+            pub fn is_unhealthy(self) -> bool {
+                match self {
+                    $(Self::$code => $unhealthy,)+
+                }
+            }
+        }
+    };
+}
+
+codes! {
+    /// Chunks have no copy left: all were damaged, or their vendors were declared lost.
+    DataLost = "data_lost", Critical, unhealthy: true;
+    /// All copies of some chunks are on vendors or devices that are offline.
+    DataUnreadable = "data_unreadable", Critical, unhealthy: true;
+    /// Chunks that should have several copies have only one.
+    DataOnLastCopy = "data_on_last_copy", Critical, unhealthy: true;
+    /// Chunks have fewer copies than their class requires.
+    DataUnderReplicated = "data_under_replicated", Warning, unhealthy: true;
+    /// Copies need to be moved, but no eligible vendor can take them.
+    RepairBlocked = "repair_blocked", Warning, unhealthy: false;
+    /// The operator has paused repair.
+    RepairPaused = "repair_paused", Warning, unhealthy: false;
+    /// The operator has paused rebalancing.
+    RebalancingPaused = "rebalancing_paused", Info, unhealthy: false;
+    /// Copies are being evaluated after a change, so the chunk counts are incomplete.
+    PlacementScanRunning = "placement_scan_running", Info, unhealthy: false;
+
+    /// A class in use cannot reach its write quorum.
+    ClassUnwritable = "class_unwritable", Critical, unhealthy: true;
+    /// New objects of a class in use get fewer copies or zones than it requires.
+    ClassDegraded = "class_degraded", Warning, unhealthy: true;
+    /// Little free space is left.
+    SpaceLow = "space_low", Warning, unhealthy: false;
+    /// No gateway has a session, so no S3 request is served.
+    NoGateway = "no_gateway", Critical, unhealthy: true;
+
+    /// A vendor sends no heartbeats.
+    VendorOffline = "vendor_offline", Warning, unhealthy: true;
+    /// A vendor was offline for so long that its chunks are re-replicated.
+    VendorLost = "vendor_lost", Warning, unhealthy: true;
+    /// A vendor sends heartbeats, but gateways cannot connect to its advertised address.
+    VendorUnreachable = "vendor_unreachable", Warning, unhealthy: true;
+    /// A vendor failed repeated storage audits.
+    VendorDistrusted = "vendor_distrusted", Warning, unhealthy: true;
+    /// A vendor has raised its price, and the increase needs approval or was accepted automatically.
+    VendorPriceIncrease = "vendor_price_increase", Warning, unhealthy: false;
+    /// A vendor is offline for planned maintenance, so its chunks have fewer available copies.
+    VendorInMaintenance = "vendor_in_maintenance", Info, unhealthy: true;
+    /// A drained vendor is empty and can be removed.
+    VendorDrained = "vendor_drained", Info, unhealthy: false;
+    /// A vendor does not respond to storage audits.
+    VendorNotAudited = "vendor_not_audited", Info, unhealthy: false;
+
+    /// A device is missing, unresponsive or read-only.
+    DeviceFailed = "device_failed", Warning, unhealthy: true;
+    /// Damaged copies were found on a device, and its urgent scrub has not ended.
+    DeviceDamaged = "device_damaged", Warning, unhealthy: true;
+    /// The file system of a device has less free space than `keep_free`, so copies are moved away.
+    DeviceBelowKeepFree = "device_below_keep_free", Warning, unhealthy: false;
+
+    /// The metadata service has no leader that a majority of voters follows.
+    MetadataNoQuorum = "metadata_no_quorum", Critical, unhealthy: true;
+    /// A voter of the metadata service does not respond.
+    MetadataNodeOffline = "metadata_node_offline", Warning, unhealthy: true;
+    /// The disk of a metadata node is full.
+    MetadataDiskFull = "metadata_disk_full", Critical, unhealthy: true;
+    /// The last backup of the metadata is more than a day old.
+    BackupOld = "backup_old", Warning, unhealthy: false;
+    /// The metadata have never been backed up.
+    BackupMissing = "backup_missing", Info, unhealthy: false;
+    /// Vendors keep copies that the FAT has not named since a restore.
+    CopiesQuarantined = "copies_quarantined", Info, unhealthy: false;
+
+    /// Notifications or replication do not reach a target.
+    DeliveryFailing = "delivery_failing", Warning, unhealthy: false;
+    /// An inventory cannot be written.
+    InventoryFailing = "inventory_failing", Warning, unhealthy: false;
+}
+
+/// What a finding is about.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Subject {
+    /// The store as a whole.
+    Cluster,
+    /// A vendor, with its name.
+    Vendor(VendorId, String),
+    /// A device, with its vendor and the vendor's name.
+    Device(VendorId, String, DeviceId),
+    /// A metadata node, by its address.
+    MetadataNode(String),
+    /// A storage class, by its name.
+    Class(String),
+    /// A notification or replication target, or an inventory, by its name.
+    Target(String),
+}
+
+impl Subject {
+    /// The `kind` of the subject in JSON.
+    #[must_use]
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::Cluster => "cluster",
+            Self::Vendor(..) => "vendor",
+            Self::Device(..) => "device",
+            Self::MetadataNode(_) => "metadata_node",
+            Self::Class(_) => "class",
+            Self::Target(_) => "target",
+        }
+    }
+
+    /// The `name` of the subject in JSON: for a device its vendor's name, and empty for the cluster.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Cluster => "",
+            Self::Vendor(_, name)
+            | Self::Device(_, name, _)
+            | Self::MetadataNode(name)
+            | Self::Class(name)
+            | Self::Target(name) => name,
+        }
+    }
+
+    /// The vendor, if the subject is a vendor or one of its devices.
+    #[must_use]
+    pub fn vendor(&self) -> Option<VendorId> {
+        match self {
+            Self::Vendor(vendor, _) | Self::Device(vendor, ..) => Some(*vendor),
+            _ => None,
+        }
+    }
+}
+
+/// One thing that an operator should know.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Finding {
+    /// [`Code::name`].
+    pub code: String,
+    /// [`Code::severity`].
+    pub severity: Severity,
+    /// [`Code::is_unhealthy`].
+    pub unhealthy: bool,
+    /// What it is about.
+    pub subject: Subject,
+    /// What is wrong, as a sentence that names the subject, without a final period.
+    pub cause: String,
+    /// What to do, in complete sentences, with commands in backticks.
+    pub next_step: String,
+}
+
+impl Finding {
+    /// A finding with the severity of its code.
+    #[must_use]
+    pub fn new(code: Code, subject: Subject, cause: impl Into<String>, next_step: impl Into<String>) -> Self {
+        Self {
+            code: code.name().to_owned(),
+            severity: code.severity(),
+            unhealthy: code.is_unhealthy(),
+            subject,
+            cause: cause.into(),
+            next_step: next_step.into(),
+        }
+    }
+
+    /// Whether this finding has `code`.
+    #[must_use]
+    pub fn is(&self, code: Code) -> bool {
+        self.code == code.name()
+    }
+}
+
+/// Chunks whose copies are all on vendors or devices that are offline.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unreadable {
+    /// How many were found.
+    pub chunks: u64,
+    /// The scan has not ended, so `chunks` is a lower bound.
+    pub scanning: bool,
+}
+
+/// The result of one evaluation.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HealthReport {
+    /// The most severe first.
+    pub findings: Vec<Finding>,
+    /// Chunks that cannot be read now, besides those that are lost.
+    pub unreadable: Unreadable,
+}
+
+impl HealthReport {
+    /// Whether every class in use can be written, every chunk can be read, and the configured redundancy holds.
+    #[must_use]
+    pub fn is_healthy(&self) -> bool {
+        !self.findings.iter().any(|finding| finding.unhealthy)
+    }
+}
