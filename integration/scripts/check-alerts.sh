@@ -1,6 +1,5 @@
 #!/usr/bin/env bash
-# Checks alert rules and dashboards with promtool and Grafana's model, and that each alert has its page and its test. On Debian, promtool is taken out of its
-# package into the directory given: installing the package would start a Prometheus.
+# Checks alert rules and dashboards with promtool and Grafana's model, and that each alert has its page and its test.
 set -euo pipefail
 tools=${1:?usage: check-alerts.sh DIRECTORY}
 mkdir -p "$tools"
@@ -11,17 +10,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-promtool=$(command -v promtool || echo "$tools/prometheus/usr/bin/promtool")
-if ! [ -x "$promtool" ]; then
-    if ! can_apt; then
-        echo "Checking the alert rules needs promtool, which comes with Prometheus. Please put it on the PATH." >&2
-        exit 1
-    fi
-    echo "getting promtool"
-    apt-get update -qq
-    (cd "$work" && apt-get download -qq -o APT::Sandbox::User=root prometheus)
-    dpkg -x "$work"/prometheus_*.deb "$tools/prometheus"
-fi
+promtool=$(integration/scripts/promtool-tool.sh "$tools")
 
 cd docs/monitoring
 "$promtool" check config prometheus.yaml

@@ -2,7 +2,7 @@
 # Gets the clients and tools that the tests run into target/test-tools: what PyPI has in a Python environment
 # (requirements.txt), the clients for JavaScript beside it (package-lock.json); the AWS CLI 2, rclone, restic, s3fs,
 # Amazon's SDKs for Ruby and Go, Chromium, nats-server, systemd-nspawn, strace, curl, the ext4, XFS and Btrfs tools,
-# iproute2 and nftables from Debian's packages; MinIO's client and server from conda-forge.
+# iproute2, nftables and promtool from Debian's packages; MinIO's client and server from conda-forge.
 # What cannot be had is named: its tests then skip loudly, or fail where CI=true.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -146,6 +146,14 @@ if conda_install "$tools/conda" minio-client=2025.08.13.08.35.41 minio-server=20
 else
     rm -f "$tools/venv/bin/mc" "$tools/venv/bin/minio"
     echo "MinIO's client and server could not be installed; their tests will be skipped." >&2
+fi
+
+program=$tools/venv/bin/promtool
+rm -f "$program"
+if promtool=$("$here/promtool-tool.sh" "$tools"); then
+    ln -s "$promtool" "$program"
+else
+    echo "promtool could not be installed; its tests will be skipped." >&2
 fi
 
 program=$tools/venv/bin/ruby-aws-sdk
