@@ -1,6 +1,7 @@
 //! The vendor's devices together: which take a piece, what each reports, and their workers. What lies on them
 //! is the local FAT's; when one comes or goes is seen elsewhere.
 
+use crate::capacity::{self, Figures};
 use crate::compact::{Compactor, SegmentsExist};
 use crate::device::{Device, DeviceError, Fault, Location, Space};
 use crate::error::AgentError;
@@ -15,11 +16,7 @@ use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, AtomicUsize, Ordering}
 use std::sync::{Arc, Weak};
 use tokio::sync::Notify;
 use ullage_model::ids::DeviceId;
-use ullage_model::limits::{DEVICE_BYTES_MAX, SEGMENTS_IN_HAND};
 use ullage_model::wire::agent::{DeviceReport, DeviceState};
-
-/// One in this many bytes of a device is not offered: the index needs room too.
-const INDEX_SHARE: u64 = 64;
 
 /// A device with its workers, from when it came until it goes or the settings for it change.
 struct Slot {
@@ -357,25 +354,15 @@ impl Devices {
         with_pieces
     }
 
-    /// What a device of `capacity` bytes offers for records.
-    fn offered(opened: &Opened, capacity: u64) -> u64 {
-        let in_hand = SEGMENTS_IN_HAND * opened.device.segment_bytes();
-        let offered = capacity
-            .saturating_sub(in_hand)
-            .saturating_sub(capacity / INDEX_SHARE);
-        offered.min(DEVICE_BYTES_MAX)
-    }
-
-    /// Bytes that records may still take, when `capacity` bytes are the device's and `sharers` devices draw on the same
-    /// file system.
-    fn free(&self, opened: &Opened, space: &Space, capacity: u64, sharers: u64) -> u64 {
+    /// The capacity and free space of the device in `opened`. `all` are the spaces of all devices, including its own.
+    fn figures<'a>(
+        &self,
+        opened: &Opened,
+        space: &Space,
+        all: impl Iterator<Item = &'a Space> + Clone,
+    ) -> Figures {
         let live = self.parts.fat.live_bytes(opened.device.id());
-        let by_capacity = Self::offered(opened, capacity).saturating_sub(live);
-        // Garbage and preallocated bytes come back when they are needed, so they count as free too.
-        let reclaimable = space.allocated.saturating_sub(live);
-        let in_hand = SEGMENTS_IN_HAND * opened.device.segment_bytes();
-        let by_medium = (space.file_system_free / sharers.max(1) + reclaimable).saturating_sub(in_hand);
-        by_capacity.min(by_medium)
+        capacity::figures(space, all, opened.device.segment_bytes(), live)
     }
 
     fn update(&self, slot: &Slot, space: Option<&Space>) {
@@ -383,7 +370,8 @@ impl Devices {
             return;
         };
         let free = self
-            .free(opened, space, space.capacity, 1)
+            .figures(opened, space, std::iter::once(space))
+            .free
             .saturating_sub(opened.lane.queued_bytes());
         slot.free.store(free, Ordering::Relaxed);
         let usable = space.fault.is_none() && opened.lane.index_failure().is_none();
@@ -435,24 +423,21 @@ impl Devices {
                         state: DeviceState::Gone,
                     };
                 };
-                let sharers = fresh
-                    .values()
-                    .filter(|other| other.share == space.share && other.fault.is_none());
                 let state = match &space.fault {
                     Some(Fault::Gone(_)) => DeviceState::Gone,
                     Some(_) => DeviceState::ReadOnly,
                     None if opened.lane.index_failure().is_some() => DeviceState::ReadOnly,
                     None => DeviceState::Healthy,
                 };
-                let capacity = own_capacity(space, fresh.values());
+                let figures = self.figures(opened, space, fresh.values());
                 let free = match state {
-                    DeviceState::Healthy => self.free(opened, space, capacity, sharers.count() as u64),
+                    DeviceState::Healthy => figures.free,
                     _ => 0,
                 };
                 DeviceReport {
                     device: slot.id,
                     class: slot.class.clone(),
-                    capacity: Self::offered(opened, capacity),
+                    capacity: figures.capacity,
                     free,
                     state,
                 }
@@ -474,52 +459,5 @@ impl Devices {
         let slots = self.slots();
         let opened = slots.iter().filter_map(|slot| slot.opened.as_ref());
         opened.flat_map(|opened| opened.stop()).collect()
-    }
-}
-
-/// Bytes of its file system that are a device's own: what several devices have together counts once, and less what others
-/// there were given in the settings.
-fn own_capacity<'a>(space: &Space, all: impl Iterator<Item = &'a Space>) -> u64 {
-    if !space.whole {
-        return space.capacity;
-    }
-    let beside = all.filter(|it| it.share == space.share && !matches!(it.fault, Some(Fault::Gone(_))));
-    let (mut together, mut given) = (0, 0);
-    for other in beside {
-        match other.whole {
-            true => together += 1,
-            false => given += other.capacity,
-        }
-    }
-    space.capacity.saturating_sub(given) / together.max(1)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{Fault, Space, own_capacity};
-
-    fn space(share: u64, whole: bool, capacity: u64) -> Space {
-        Space {
-            capacity,
-            whole,
-            file_system_free: 0,
-            allocated: 0,
-            share,
-            fault: None,
-        }
-    }
-
-    #[test]
-    fn a_file_system_counts_once_however_many_devices_lie_there() {
-        let mut all = [
-            space(1, true, 1000),
-            space(1, true, 1000),
-            space(1, false, 100),
-            space(2, true, 700),
-        ];
-        let own = |all: &[Space]| -> Vec<u64> { all.iter().map(|it| own_capacity(it, all.iter())).collect() };
-        assert_eq!(own(&all), [450, 450, 100, 700]);
-        all[1].fault = Some(Fault::Gone(String::new()));
-        assert_eq!(own(&all)[0], 900, "the other one is gone");
     }
 }

@@ -3,6 +3,7 @@
 
 mod agent;
 mod audits;
+mod capacity;
 mod compact;
 mod compare;
 mod config;
