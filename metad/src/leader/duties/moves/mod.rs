@@ -1,6 +1,7 @@
 //! Chunks get the copies that they lack, and are rid of those that they do not need: the most urgent first. When all have
 //! what they should, vendors that ask for it are relieved, and full ones give to empty ones.
 
+mod balance;
 mod send;
 mod voluntary;
 
@@ -233,7 +234,10 @@ impl Moves {
             .looked
             .is_some_and(|looked| look.now.saturating_sub(looked) < LOOKED_AGAIN)
         {
-            return self.plan_voluntary(look, inner);
+            return match self.plan_voluntary(look, inner)? {
+                Planned::Enough => self.plan_balance(look, inner),
+                planned => Ok(planned),
+            };
         }
         self.looked = None;
         // What is lost waits for a copy to come back.
