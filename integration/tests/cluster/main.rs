@@ -5,6 +5,7 @@
 /// Tests start in the order of their names. These take long, and would otherwise run alone at the end.
 #[path = "."]
 mod ahead {
+    mod health;
     mod reservations;
     mod settlement;
     mod vendor;

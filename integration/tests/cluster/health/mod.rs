@@ -1,0 +1,351 @@
+//! Each fault becomes a finding within 30 s that names the right machine, in `status`, `doctor`, the metric and an alert,
+//! and clears when the fault ends. The table below lists the findings; each test causes one fault.
+
+mod drill;
+mod prometheus;
+
+use std::fs::File;
+use std::path::PathBuf;
+
+use anyhow::{Context as _, ensure};
+use rustix::fs::{FallocateFlags, fallocate};
+use ullage_integration::clients::skip;
+use ullage_integration::cluster::{AgentPlan, Cluster, IMPATIENT, Node, Plan};
+use ullage_integration::content::Content;
+use ullage_integration::daemon::ready_deadline;
+use ullage_integration::faults::{FileSystem, LoopFileSystem, ruin};
+use ullage_integration::http1::Body;
+use ullage_integration::{layout, seed, settle};
+use ullage_model::health::Code;
+
+use drill::{Drill, Row};
+
+const fn row(code: Code, alert: &'static str) -> Row {
+    Row { code, alert }
+}
+
+const UNWRITABLE: Row = row(Code::ClassUnwritable, "UllageHealthFinding");
+const SPACE_LOW: Row = row(Code::SpaceLow, "UllageRoomLow");
+const BELOW_KEEP_FREE: Row = row(Code::DeviceBelowKeepFree, "UllageHealthFinding");
+const DAMAGED: Row = row(Code::DeviceDamaged, "UllageCopiesDamaged");
+const UNREADABLE: Row = row(Code::DataUnreadable, "UllageHealthFinding");
+const OFFLINE: Row = row(Code::VendorOffline, "UllageHealthFinding");
+const UNREACHABLE: Row = row(Code::VendorUnreachable, "UllageHealthFinding");
+const DISK_FULL: Row = row(Code::MetadataDiskFull, "UllageMetadataDiskFull");
+const NODE_OFFLINE: Row = row(Code::MetadataNodeOffline, "UllageMetadataQuorumAtRisk");
+const LOST: Row = row(Code::VendorLost, "UllageVendorDead");
+const NO_QUORUM: Row = row(Code::MetadataNoQuorum, "UllageMetadataNoLeader");
+const NO_GATEWAY: Row = row(Code::NoGateway, "UllageGatewayAbsent");
+const PRICE: Row = row(Code::VendorPriceIncrease, "UllageHealthFinding");
+
+/// The subjects of a finding about the store as a whole.
+const CLUSTER: &[&str] = &[""];
+const BUCKET: &str = "watched";
+const DEVICE_BYTES: u64 = 512 << 20;
+
+fn plan(metads: usize, vendors: usize) -> Plan {
+    let agent = AgentPlan {
+        devices: 1,
+        device_capacity: DEVICE_BYTES,
+        ..AgentPlan::default()
+    };
+    Plan {
+        metads,
+        gateways: 1,
+        agents: vec![agent; vendors],
+        ..Plan::default()
+    }
+}
+
+/// Stores objects that are too large to be kept inline, and returns their keys and contents.
+async fn store(cluster: &Cluster, count: usize) -> anyhow::Result<Vec<(String, Content)>> {
+    let seed = seed::announce("health");
+    cluster.s3(0).create_bucket(BUCKET).await?;
+    let mut objects = Vec::new();
+    for number in 0..count {
+        let key = format!("object-{number}");
+        let content = Content::new(seed, &key, 60_000);
+        put(cluster, &key, content).await?;
+        objects.push((key, content));
+    }
+    Ok(objects)
+}
+
+async fn put(cluster: &Cluster, key: &str, content: Content) -> anyhow::Result<()> {
+    let s3 = cluster.s3(0);
+    settle::until(ready_deadline(), async || {
+        s3.put(BUCKET, key, Body::Content(content)).await.map(drop)
+    })
+    .await
+}
+
+async fn check_all(cluster: &Cluster, objects: &[(String, Content)]) -> anyhow::Result<()> {
+    let s3 = cluster.s3(0);
+    for (key, content) in objects {
+        settle::until(ready_deadline(), async || s3.check(BUCKET, key, *content).await).await?;
+    }
+    Ok(())
+}
+
+fn edit_settings(node: &Node, old: &str, new: &str) -> anyhow::Result<()> {
+    let text = std::fs::read_to_string(node.settings())?;
+    ensure!(text.contains(old), "{old} is not in {text}");
+    Ok(std::fs::write(node.settings(), text.replace(old, new))?)
+}
+
+fn restart_with(node: &mut Node, old: &str, new: &str) -> anyhow::Result<()> {
+    node.kill()?;
+    edit_settings(node, old, new)?;
+    node.spawn()
+}
+
+/// An ext4 file system of 512 MiB, with the directory of its image.
+fn small_disk(test: &str) -> anyhow::Result<Option<(LoopFileSystem, tempfile::TempDir)>> {
+    if let Some(reason) = LoopFileSystem::unavailable(FileSystem::Ext4) {
+        skip(test, &reason);
+        return Ok(None);
+    }
+    let directory = tempfile::tempdir()?;
+    let disk = LoopFileSystem::create(FileSystem::Ext4, directory.path(), 512 << 20)?;
+    Ok(Some((disk, directory)))
+}
+
+/// Creates a file that takes all free space but `left` bytes.
+fn fill(disk: &LoopFileSystem, left: u64) -> anyhow::Result<PathBuf> {
+    let path = disk.path().join("owners-file");
+    let bytes = disk.free_bytes()? - left;
+    fallocate(File::create(&path)?, FallocateFlags::empty(), 0, bytes)?;
+    Ok(path)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn other_files_fill_the_file_system() -> anyhow::Result<()> {
+    let Some(disk) = small_disk("other_files_fill_the_file_system")? else {
+        return Ok(());
+    };
+    let mut cluster = Cluster::prepare(plan(1, 2))?;
+    for agent in &cluster.agents {
+        let device = disk.0.path().join(&agent.name);
+        std::fs::create_dir(&device)?;
+        let old = format!(
+            "path = {:?}\ncapacity = {DEVICE_BYTES}",
+            agent.directory.join("d1")
+        );
+        edit_settings(agent, &old, &format!("path = {device:?}"))?;
+    }
+    cluster.start_all().await?;
+    let objects = store(&cluster, 4).await?;
+    let mut drill = Drill::begin(&cluster).await?;
+
+    let file = fill(&disk.0, 4 << 20)?;
+    let expected: [(Row, &[&str]); 3] = [
+        (UNWRITABLE, &["STANDARD"]),
+        (SPACE_LOW, CLUSTER),
+        (BELOW_KEEP_FREE, &["vendor-1", "vendor-2"]),
+    ];
+    let status = drill.expect(&cluster, &expected).await?;
+    ensure!(status["room"]["free"] == 0, "{status}");
+    check_all(&cluster, &objects).await?;
+
+    std::fs::remove_file(file)?;
+    drill.end(&cluster).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_finds_flipped_bits() -> anyhow::Result<()> {
+    // At this rate the scrub, and with it the finding, lasts until the agent restarts without the setting.
+    const SLOW_SCRUB: &str = "urgent_scrub_rate = 4096";
+    let mut plan = plan(1, 2);
+    plan.agents[0].settings = SLOW_SCRUB.to_owned();
+    let mut cluster = Cluster::start(plan).await?;
+    let objects = store(&cluster, 40).await?;
+    let mut drill = Drill::begin(&cluster).await?;
+
+    let mut random = seed::generator(seed::announce("a_read_finds_flipped_bits"), 1);
+    for segment in layout::segment_files(&cluster.devices(0)[0]) {
+        ruin(&segment, &mut random)?;
+    }
+    // With the other vendor down, the read has to use the damaged copy.
+    cluster.agents[1].kill()?;
+    let (key, content) = &objects[0];
+    ensure!(cluster.s3(0).check(BUCKET, key, *content).await.is_err());
+    cluster.agents[1].spawn()?;
+    drill.expect(&cluster, &[(DAMAGED, &["vendor-1"])]).await?;
+
+    restart_with(&mut cluster.agents[0], SLOW_SCRUB, "")?;
+    drill.end(&cluster).await?;
+    // The copies that no client has read were repaired too.
+    cluster.agents[1].kill()?;
+    check_all(&cluster, &objects).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_of_four_vendors_are_killed() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(plan(1, 4)).await?;
+    let objects = store(&cluster, 8).await?;
+    let admin = cluster.admin(0);
+    admin.run(&["rebalance", "pause"])?;
+    let mut drill = Drill::begin(&cluster).await?;
+
+    let key = &objects[0].0;
+    let copies = admin.fat_show(BUCKET, key)?.chunks.remove(0).copies;
+    let vendors = admin.vendors()?;
+    let holders = vendors
+        .iter()
+        .filter(|vendor| copies.iter().any(|copy| copy.vendor == vendor.vendor));
+    let names: Vec<&str> = holders.map(|vendor| vendor.name.as_str()).collect();
+    for name in &names {
+        let index = cluster.agent_named(name)?;
+        cluster.agents[index].kill()?;
+    }
+    drill
+        .expect(&cluster, &[(OFFLINE, &names), (UNREADABLE, CLUSTER)])
+        .await?;
+    settle::until(ready_deadline(), async || {
+        let status = drill::status(&cluster)?;
+        ensure!(status["chunks"]["unreadable"].as_u64() > Some(0), "{status}");
+        let listed = admin.run(&["fat", "lost"])?;
+        ensure!(listed.contains(key), "{listed}");
+        Ok(())
+    })
+    .await?;
+
+    cluster.restart_all().await?;
+    drill.end(&cluster).await?;
+    check_all(&cluster, &objects).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_advertised_port_of_a_vendor_is_closed() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(plan(1, 3)).await?;
+    store(&cluster, 4).await?;
+    let mut drill = Drill::begin(&cluster).await?;
+
+    let agent = &mut cluster.agents[0];
+    let open = format!("advertise = \"{}\"", agent.address);
+    let closed = format!("advertise = \"{}\"", agent.host.at(9329));
+    restart_with(agent, &open, &closed)?;
+    drill.expect(&cluster, &[(UNREACHABLE, &["vendor-1"])]).await?;
+    settle::until(ready_deadline(), async || {
+        let free = cluster.admin(0).status()?.room.free;
+        ensure!(free <= 2 * DEVICE_BYTES, "{free} bytes are counted as free");
+        let log = cluster.agents[0].daemon.log()?;
+        ensure!(
+            log.contains(UNREACHABLE.code.name()),
+            "the vendor's log does not report it"
+        );
+        Ok(())
+    })
+    .await?;
+
+    restart_with(&mut cluster.agents[0], &closed, &open)?;
+    drill.end(&cluster).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_disk_of_the_leader_is_full() -> anyhow::Result<()> {
+    let Some(disk) = small_disk("the_disk_of_the_leader_is_full")? else {
+        return Ok(());
+    };
+    let mut cluster = Cluster::prepare(plan(3, 2))?;
+    let node = &cluster.metads[0];
+    let address = node.address.to_string();
+    edit_settings(
+        node,
+        &format!("{:?}", node.data()),
+        &format!("{:?}", disk.0.path().join("data")),
+    )?;
+    cluster.start_all().await?;
+    let objects = store(&cluster, 1).await?;
+    let mut drill = Drill::begin(&cluster).await?;
+    settle::until(settle::deadline(), async || {
+        let members = cluster.admin(0).members()?.members;
+        if let Some(member) = members
+            .iter()
+            .find(|member| member.address == address && !member.leads)
+        {
+            cluster.admin(0).run(&["metad", "transfer", &member.node.0])?;
+        }
+        ensure!(cluster.leader(0)? == 0, "another node leads");
+        Ok(())
+    })
+    .await?;
+
+    let file = fill(&disk.0, 24 << 20)?;
+    drill.expect(&cluster, &[(DISK_FULL, &[&address])]).await?;
+    put(&cluster, "later", objects[0].1).await?;
+    ensure!(
+        cluster.wait_for_leader(0).await? != 0,
+        "the full node still leads"
+    );
+
+    std::fs::remove_file(file)?;
+    drill.end(&cluster).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn vendors_are_declared_lost_and_metadata_nodes_die() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(Plan {
+        metad_settings: IMPATIENT.to_owned(),
+        ..plan(3, 4)
+    })
+    .await?;
+    let objects = store(&cluster, 4).await?;
+    let mut drill = Drill::begin(&cluster).await?;
+
+    cluster.agents[0].kill()?;
+    cluster.agents[1].kill()?;
+    drill
+        .expect(&cluster, &[(LOST, &["vendor-1", "vendor-2"])])
+        .await?;
+
+    // The followers die, so that the last node is a leader that has to notice that it is alone.
+    let leader = cluster.wait_for_leader(0).await?;
+    let [first, second] = [1, 2].map(|offset| (leader + offset) % cluster.metads.len());
+    cluster.metads[first].kill()?;
+    let address = cluster.metads[first].address.to_string();
+    drill.expect(&cluster, &[(NODE_OFFLINE, &[&address])]).await?;
+
+    cluster.metads[second].kill()?;
+    drill.expect(&cluster, &[(NO_QUORUM, CLUSTER)]).await?;
+    settle::until(ready_deadline(), async || {
+        let members = cluster.admin(0).members()?.members;
+        ensure!(
+            members.len() == 3 && members.iter().all(|member| !member.leads),
+            "{members:?}"
+        );
+        Ok(())
+    })
+    .await
+    .context("`metad list` without a quorum")?;
+
+    cluster.restart_all().await?;
+    drill.end(&cluster).await?;
+    check_all(&cluster, &objects).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_gateway_runs() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(plan(1, 2)).await?;
+    let mut drill = Drill::begin(&cluster).await?;
+
+    cluster.gateways[0].kill()?;
+    drill.expect_in_metrics(&cluster, &[NO_GATEWAY]).await?;
+    let doctor = drill::admin(&cluster, &["doctor"])?;
+    ensure!(!doctor.status.success(), "{doctor:?}");
+
+    cluster.restart_all().await?;
+    drill.end(&cluster).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_vendor_restarts_with_a_higher_price() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(plan(1, 2)).await?;
+    let mut drill = Drill::begin(&cluster).await?;
+
+    restart_with(&mut cluster.agents[1], "price = 0", "price = 1000000000000000")?;
+    drill.expect(&cluster, &[(PRICE, &["vendor-2"])]).await?;
+
+    cluster.admin(0).run(&["vendor", "approve-price", "vendor-2"])?;
+    drill.end(&cluster).await
+}
