@@ -3,7 +3,7 @@
 
 use std::fmt;
 use std::net::SocketAddr;
-use std::process::Command;
+use std::process::{Command, Output};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
@@ -76,6 +76,45 @@ pub struct Status {
     /// Chunks by how they do, once they are counted.
     #[serde(default)]
     pub chunks: Option<Chunks>,
+    /// The most severe first.
+    #[serde(default)]
+    pub findings: Vec<Finding>,
+}
+
+impl Status {
+    /// The first finding with this code.
+    #[must_use]
+    pub fn finding(&self, code: &str) -> Option<&Finding> {
+        self.findings.iter().find(|finding| finding.code == code)
+    }
+}
+
+/// A health finding in `status`.
+#[derive(Clone, Debug, Deserialize)]
+pub struct Finding {
+    /// Its kind.
+    pub code: String,
+    /// `info`, `warning` or `critical`.
+    pub severity: String,
+    /// Whether it makes the store unhealthy.
+    pub unhealthy: bool,
+    /// What it is about.
+    pub subject: Subject,
+    /// What is wrong.
+    pub cause: String,
+    /// What to do.
+    pub next_step: String,
+}
+
+/// What a finding is about.
+#[derive(Clone, Debug, Deserialize)]
+pub struct Subject {
+    /// `cluster`, `vendor`, `device`, `metadata_node`, `class` or `target`.
+    pub kind: String,
+    /// For a device, the name of its vendor.
+    pub name: String,
+    /// Only for a device.
+    pub device: Option<Id>,
 }
 
 /// Numbers of chunks in `status`.
@@ -91,6 +130,12 @@ pub struct Chunks {
     pub lost: u64,
     /// With copies that are to lie elsewhere.
     pub moving: u64,
+    /// With all copies on vendors or devices that are offline.
+    #[serde(default)]
+    pub unreadable: u64,
+    /// Whether the leader is still counting those.
+    #[serde(default)]
+    pub unreadable_is_lower_bound: bool,
 }
 
 impl Chunks {
@@ -299,16 +344,7 @@ impl Admin {
     /// # Errors
     /// If it fails; its standard error is part of the error.
     pub fn run(&self, arguments: &[&str]) -> anyhow::Result<String> {
-        let mut command = Command::new(binary()?);
-        command
-            .arg("admin")
-            .args(["--endpoint", &self.endpoint])
-            .args(arguments);
-        command.env("AWS_ACCESS_KEY_ID", &self.credentials.access_key);
-        command.env("AWS_SECRET_ACCESS_KEY", &self.credentials.secret_key);
-        let output = command
-            .output()
-            .with_context(|| format!("run ullage admin {arguments:?}"))?;
+        let output = self.output(arguments)?;
         let complaint = String::from_utf8_lossy(&output.stderr);
         ensure!(
             output.status.success(),
@@ -316,6 +352,38 @@ impl Admin {
             output.status
         );
         String::from_utf8(output.stdout).context("admin output is not UTF-8")
+    }
+
+    /// Runs a command that may fail.
+    ///
+    /// # Errors
+    /// If it cannot be started.
+    pub fn output(&self, arguments: &[&str]) -> anyhow::Result<Output> {
+        let mut command = Command::new(binary()?);
+        command
+            .arg("admin")
+            .args(["--endpoint", &self.endpoint])
+            .args(arguments);
+        command.env("AWS_ACCESS_KEY_ID", &self.credentials.access_key);
+        command.env("AWS_SECRET_ACCESS_KEY", &self.credentials.secret_key);
+        command
+            .output()
+            .with_context(|| format!("run ullage admin {arguments:?}"))
+    }
+
+    /// The findings of `status`, also when it fails because no metadata leader responds.
+    ///
+    /// # Errors
+    /// If the command prints none.
+    pub fn findings(&self) -> anyhow::Result<Vec<Finding>> {
+        #[derive(Deserialize)]
+        struct Health {
+            findings: Vec<Finding>,
+        }
+        let output = self.output(&["--json", "status"])?;
+        let health: Health =
+            serde_json::from_slice(&output.stdout).with_context(|| format!("status: {output:?}"))?;
+        Ok(health.findings)
     }
 
     fn json<T: DeserializeOwned>(&self, arguments: &[&str]) -> anyhow::Result<T> {

@@ -1,7 +1,8 @@
 //! `ullage admin class`: the rules by which chunks are placed.
 
+use super::class_capacity::lacks;
 use super::client::Client;
-use super::doctor::{fault::Fault, store::lacks};
+use super::doctor::fault::Fault;
 use super::parse_bytes;
 use super::print::list;
 use clap::Args;

@@ -8,7 +8,7 @@ use crate::progress::{Measure, Progress};
 use anyhow::{Context, bail, ensure};
 use reqwest::{Method, StatusCode, Url};
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::path::Path;
 use std::time::Duration;
 use ullage_gateway::api::s3_client::signing::{self, Signer};
@@ -39,6 +39,8 @@ pub struct Refused {
     pub code: String,
     /// In words.
     pub message: String,
+    /// `summary`, `healthy` and `findings`, if the response has them: it does when no metadata leader responds.
+    pub health: Option<Value>,
 }
 
 /// No answer came.
@@ -296,6 +298,9 @@ fn refused(status: StatusCode, text: &str) -> Refused {
         status,
         code: field("code").unwrap_or_default().to_owned(),
         message: field("message").map_or_else(|| foreign(text), escape::line),
+        health: told.as_ref().filter(|body| body["findings"].is_array()).map(
+            |body| json!({ "summary": body["summary"], "healthy": body["healthy"], "findings": body["findings"] }),
+        ),
     }
 }
 

@@ -6,6 +6,7 @@ mod apply;
 mod backup;
 mod buckets;
 mod checkout;
+mod class_capacity;
 mod classes;
 mod client;
 pub(crate) mod credentials;
@@ -14,6 +15,7 @@ mod doctor;
 mod drain;
 mod encryption;
 mod endpoint;
+mod findings;
 mod http;
 mod interrupt;
 mod members;
@@ -296,6 +298,11 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     };
     let client = Client::new(&endpoint, &region, credentials?)?;
     let answer = runtime.block_on(ask(&client, command, options.json));
+    if let (Command::Status, Err(error)) = (command, &answer)
+        && let Some(health) = findings::in_error(error)
+    {
+        show::show(&options, command, health)?;
+    }
     let mut answer = answer.map_err(|error| advice::advised(with_source(error, &options), command))?;
     if !options.json {
         runtime.block_on(show::add_names(&client, command, &mut answer));

@@ -2,7 +2,7 @@
 
 use super::client::{Client, Refused, Unreachable};
 use super::print::{self, list};
-use super::{CREDENTIALS_FILE, Options, advice, status, with_source};
+use super::{CREDENTIALS_FILE, Options, advice, with_source};
 use crate::{escape, progress};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -41,7 +41,10 @@ pub(super) async fn run(
     };
     let endpoint = client.endpoint().origin().ascii_serialization();
     let summary = match state {
-        State::Answered => status::headline(&status).unwrap_or_else(|| "The store answers.".to_owned()),
+        State::Answered => status["summary"]
+            .as_str()
+            .unwrap_or("The store answers.")
+            .to_owned(),
         State::NotRoot => {
             "The store answers and knows your keys. Only the root user may ask how it does.".to_owned()
         }
@@ -157,7 +160,9 @@ fn for_root(status: &Value) -> Vec<(&'static str, &'static str)> {
     let outbox = &status["outbox"];
     let steps = [
         (
-            status["chunks"]["lost"].as_u64() > Some(0),
+            ["lost", "unreadable"]
+                .iter()
+                .any(|kind| status["chunks"][kind].as_u64() > Some(0)),
             "fat lost",
             "objects that cannot be read now",
         ),

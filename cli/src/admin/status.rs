@@ -1,5 +1,6 @@
 //! `ullage admin status` for people: a sentence, then the fields in groups, what matters most first.
 
+use super::findings;
 use super::print::{Numbers, Table, list};
 use crate::escape;
 use serde_json::Value;
@@ -18,6 +19,7 @@ const GROUPS: [(&str, &[&str]); 4] = [
             "chunks.degraded",
             "chunks.last",
             "chunks.lost",
+            "chunks.unreadable",
             "chunks",
             "oldest_ms",
             "checking",
@@ -51,7 +53,7 @@ const GROUPS: [(&str, &[&str]); 4] = [
 pub(super) fn paragraphs(status: &Value, numbers: Numbers) -> Vec<String> {
     let mut tables = Vec::from(under_way(status));
     let mut rest = status.clone();
-    for shown in ["summary", "vendors", "moves", "waiting"] {
+    for shown in ["summary", "findings", "vendors", "moves", "waiting"] {
         take(&mut rest, shown);
     }
     for (title, fields) in GROUPS {
@@ -66,9 +68,11 @@ pub(super) fn paragraphs(status: &Value, numbers: Numbers) -> Vec<String> {
     tables.push(("Metadata service", Table::facts(&rest)));
     let tables = tables.iter().filter(|(_, table)| !table.is_empty());
     let tables = tables.map(|(title, table)| format!("{title}:\n{}", table.to_text(numbers)));
-    headline(status)
-        .map(|words| escape::line(&words))
+    status["summary"]
+        .as_str()
+        .map(escape::line)
         .into_iter()
+        .chain(findings::paragraph(status))
         .chain(tables)
         .collect()
 }
@@ -117,38 +121,4 @@ fn take(value: &mut Value, field: &str) -> Option<Value> {
         Some((outer, inner)) => take(value.get_mut(outer)?, inner),
         None => value.as_object_mut()?.remove(field),
     }
-}
-
-/// The gateway's sentence about copies, and the work in the background that fails. `None` if there is neither.
-pub(super) fn headline(status: &Value) -> Option<String> {
-    let targets = |state: &str| status["outbox"][state].as_array().map(|names| names.len() as u64);
-    let troubles = [
-        (
-            targets("failing"),
-            "target is",
-            "targets are",
-            "failing (`ullage admin target list`)",
-        ),
-        (targets("full"), "target has", "targets have", "a full queue"),
-        (
-            status["inventories"]["failing"].as_u64(),
-            "inventory is",
-            "inventories are",
-            "failing",
-        ),
-    ];
-    let troubles = troubles
-        .into_iter()
-        .filter_map(|(count, one, several, what)| match count? {
-            0 => None,
-            1 => Some(format!("1 {one} {what}")),
-            count => Some(format!("{count} {several} {what}")),
-        });
-    let troubles = troubles.reduce(|before, next| format!("{before} and {next}"));
-    let joint = if status["healthy"] == true { "but" } else { "also" };
-    let summary = status["summary"].as_str().map(str::to_owned);
-    summary
-        .into_iter()
-        .chain(troubles)
-        .reduce(|summary, troubles| format!("{summary}; {joint} {troubles}"))
 }

@@ -3,10 +3,11 @@
 
 pub(super) mod fault;
 pub(super) mod s3;
-pub(super) mod store;
+mod store;
 mod trial;
 
 use super::client::Client;
+use super::findings::Finding;
 use super::print;
 use anyhow::bail;
 use clap::Args;
@@ -14,6 +15,7 @@ use fault::Fault;
 use s3::S3;
 use serde_json::{Value, json};
 use std::path::PathBuf;
+use ullage_model::health::Severity;
 
 /// Options of `ullage admin doctor`.
 #[derive(Debug, Args)]
@@ -32,7 +34,10 @@ struct Report {
     /// Nothing is printed before the end.
     as_json: bool,
     checks: Vec<Value>,
+    /// As the store returned them.
+    findings: Vec<Value>,
     faults: usize,
+    warnings: usize,
 }
 
 impl Report {
@@ -51,6 +56,25 @@ impl Report {
         self.print(&format!("WRONG   {what}\n        What to do: {remedy}\n"))
     }
 
+    /// Something needs attention, but does not fail the command.
+    fn warn(&mut self, what: &str, next_step: &str) -> anyhow::Result<()> {
+        self.warnings += 1;
+        self.print(&format!("WARNING {what}\n        What to do: {next_step}\n"))
+    }
+
+    /// A health finding of the store.
+    fn finding(&mut self, finding: &Finding<'_>) -> anyhow::Result<()> {
+        self.findings.push(finding.json.clone());
+        let what = format!("{}: {}", finding.code, finding.cause);
+        if finding.is_fault() {
+            self.wrong(&Fault::new(what, &finding.next_step))
+        } else if finding.severity == Severity::Info.name() {
+            self.print(&format!("note    {what}\n"))
+        } else {
+            self.warn(&what, &finding.next_step)
+        }
+    }
+
     fn print(&self, text: &str) -> anyhow::Result<()> {
         match self.as_json {
             true => Ok(()),
@@ -64,13 +88,21 @@ pub(super) async fn run(client: &Client, options: &Doctor, as_json: bool) -> any
     let mut report = Report {
         as_json,
         checks: Vec::new(),
+        findings: Vec::new(),
         faults: 0,
+        warnings: 0,
     };
     examine(client, options, &mut report).await?;
-    if report.faults == 0 {
-        report.print("All is well.\n")?;
+    match (report.faults, report.warnings) {
+        (0, 0) => report.print("All is well.\n")?,
+        (0, 1) => report.print("The store works, but 1 warning needs attention.\n")?,
+        (0, many) => report.print(&format!("The store works, but {many} warnings need attention.\n"))?,
+        _ => {}
     }
-    Ok(json!({ "healthy": report.faults == 0, "faults": report.faults, "checks": report.checks }))
+    Ok(json!({
+        "healthy": report.faults == 0, "faults": report.faults, "warnings": report.warnings,
+        "checks": report.checks, "findings": report.findings,
+    }))
 }
 
 /// Fails if anything is wrong with the store.

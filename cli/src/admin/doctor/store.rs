@@ -1,12 +1,14 @@
-//! How the store does by its own account: clocks, copies, room, and whether its classes can be kept.
+//! The checks that use the admin API: the clocks, and the health findings that the store reports.
 
 use super::Report;
 use super::fault::Fault;
 use crate::admin::client::{Client, Refused};
+use crate::admin::findings::{self, Finding};
+use crate::escape;
 use serde_json::Value;
 use std::time::SystemTime;
 use ullage_gateway::time::UnixMs;
-use ullage_model::fat::placement;
+use ullage_model::health::Code;
 use ullage_model::limits::CHUNK_BYTES_DEFAULT;
 
 /// How far the clocks may be apart for signatures to hold: as the gateway has it.
@@ -32,43 +34,15 @@ pub(super) async fn look(client: &Client, report: &mut Report) -> anyhow::Result
     let Some(now) = clock(client, report).await? else {
         return Ok(None);
     };
-    let mut answers = [Value::Null, Value::Null, Value::Null];
-    for (answer, path) in answers
-        .iter_mut()
-        .zip(["/v1/status", "/v1/classes", "/v1/vendors"])
-    {
-        *answer = match client.get(path, &[]).await {
-            Ok(answer) => answer,
-            Err(error) => {
-                let access_key = client.access_key();
-                let fault = match error.downcast_ref::<Refused>() {
-                    Some(Refused { code, message, .. }) => {
-                        Fault::refused("ask the store", code, message, access_key)
-                    }
-                    None => Fault::new(
-                        crate::told(&error),
-                        "see that the gateway runs, and what its log says",
-                    ),
-                };
-                report.wrong(&fault)?;
-                return Ok(None);
-            }
-        };
-    }
-    let [status, classes, vendors] = answers;
-    copies(&status, report)?;
-    room(&status, report)?;
-    let (classes, vendors) = (entries(&classes), entries(&vendors));
-    let mut lacking = classes
-        .iter()
-        .filter_map(|class| lacks(class, vendors))
-        .peekable();
-    if lacking.peek().is_none() {
-        report.well("there are enough vendors for every storage class")?;
-    }
-    for fault in lacking {
-        report.wrong(&fault)?;
-    }
+    let Some(status) = get(client, "/v1/status", report).await? else {
+        return Ok(None);
+    };
+    health(&status, report)?;
+    free_space(&status, report)?;
+    let Some(classes) = get(client, "/v1/classes", report).await? else {
+        return Ok(None);
+    };
+    let classes = classes.as_array().map(Vec::as_slice).unwrap_or_default();
     let standard = classes.iter().find(|class| class["name"] == DEFAULT_CLASS);
     let chunk_bytes = standard.and_then(|class| class["chunk_bytes"].as_u64());
     Ok(Some(Seen {
@@ -76,6 +50,29 @@ pub(super) async fn look(client: &Client, report: &mut Report) -> anyhow::Result
         now,
         chunk_bytes: chunk_bytes.unwrap_or(CHUNK_BYTES_DEFAULT),
     }))
+}
+
+/// The response to a GET of `path`. `None` if the request failed, which is reported.
+async fn get(client: &Client, path: &str, report: &mut Report) -> anyhow::Result<Option<Value>> {
+    let error = match client.get(path, &[]).await {
+        Ok(response) => return Ok(Some(response)),
+        Err(error) => error,
+    };
+    if let Some(status) = findings::in_error(&error) {
+        health(status, report)?;
+        return Ok(None);
+    }
+    let fault = match error.downcast_ref::<Refused>() {
+        Some(Refused { code, message, .. }) => {
+            Fault::refused("ask the store", code, message, client.access_key())
+        }
+        None => Fault::new(
+            crate::told(&error),
+            "see that the gateway runs, and what its log says",
+        ),
+    };
+    report.wrong(&fault)?;
+    Ok(None)
 }
 
 /// Reaches the gateway, and compares the clocks. Answers its time.
@@ -111,146 +108,46 @@ fn unix_ms(time: SystemTime) -> UnixMs {
     UnixMs(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// How copies do, as the store says it.
-fn copies(status: &Value, report: &mut Report) -> anyhow::Result<()> {
-    let summary = status["summary"].as_str().unwrap_or("the store answers");
-    // An older gateway does not say whether all is well.
-    if status["healthy"] == false && status["checking"] != true {
-        let is_distrusted = status["distrusted"].is_array();
-        let remedy = match status["chunks"]["lost"].as_u64().unwrap_or_default() {
-            0 if is_distrusted => {
-                "`ullage admin vendor audits` shows who failed, and how: look at its disks, or take it out for good \
-                 (`ullage admin vendor remove NAME`)"
-            }
-            0 => {
-                "`ullage admin vendor list` shows which vendors and devices are away: bring them back, or take out what never \
-                 returns (`ullage admin vendor remove NAME`)"
-            }
-            _ => {
-                "`ullage admin vendor list` shows which vendors and devices are away: bring them back, and remove none, because \
-                 the last copies may be there. `ullage admin fat lost` names the objects"
-            }
-        };
-        return report.wrong(&Fault::new(summary, remedy));
+/// Reports the findings in `status`.
+fn health(status: &Value, report: &mut Report) -> anyhow::Result<()> {
+    let findings = findings::in_status(status);
+    let summary = escape::line(status["summary"].as_str().unwrap_or_default());
+    if summary.is_empty() {
+        let next_step =
+            "Run `ullage admin doctor` again. If this persists, check the logs of the metadata nodes.";
+        report.warn("the metadata leader did not report the store's health", next_step)?;
+    } else if status["healthy"] == true || status["checking"] == true {
+        report.well(&summary)?;
+    } else if !findings.iter().any(Finding::is_fault) {
+        // A gateway of an older release returns only the summary.
+        let remedy = "`ullage admin status` and `ullage admin vendor list` show the details";
+        report.wrong(&Fault::new(summary, remedy))?;
     }
-    report.well(summary)
+    findings.iter().try_for_each(|finding| report.finding(finding))
 }
 
-fn room(status: &Value, report: &mut Report) -> anyhow::Result<()> {
+/// Fails the check when the store is almost full. Until then, low space is only the warning `space_low`.
+fn free_space(status: &Value, report: &mut Report) -> anyhow::Result<()> {
     let bytes = |name: &str| status["room"][name].as_u64().unwrap_or_default();
     let (free, capacity) = (bytes("free"), bytes("capacity"));
     if capacity == 0 {
         let remedy = "start vendors: `ullage admin invite vendor` prints a token that lets one in";
-        return report.wrong(&Fault::new("no vendor offers room", remedy));
+        return report.wrong(&Fault::new("no vendor offers space", remedy));
     }
     let percent = u128::from(free) * 100 / u128::from(capacity);
     if percent < u128::from(FREE_PERCENT_MIN) {
-        let remedy = "offer more room (more vendors or devices), or delete objects";
+        let remedy = "add vendors or devices, or delete objects";
         return report.wrong(&Fault::new(
-            format!("only {percent} % of the room is free"),
+            format!("only {percent} % of the capacity is free"),
             remedy,
         ));
     }
-    report.well(&format!("{percent} % of the room is free"))
-}
-
-/// What a class lacks to have all its copies, if anything.
-pub(in crate::admin) fn lacks(class: &Value, vendors: &[Value]) -> Option<Fault> {
-    let number = |name: &str| class[name].as_u64().unwrap_or_default();
-    let text = |name: &str| class[name].as_str().filter(|text| !text.is_empty());
-    let (name, copies, zones) = (text("name")?, number("copies"), number("zones"));
-    let (device_class, max_price) = (text("device_class"), class["max_price"].as_u64());
-    let regions = entries(&class["regions"]).iter();
-    let regions: Vec<String> = regions.filter_map(|it| it.as_str().map(str::to_owned)).collect();
-    let takes = |vendor: &&Value| {
-        let rooms = entries(&vendor["rooms"]).iter();
-        let mut rooms = rooms.filter(|room| device_class.is_none_or(|class| room["device_class"] == class));
-        vendor["state"] == "alive"
-            && vendor["plan"] != "drain"
-            && placement::is_in_region(&regions, vendor["region"].as_str().unwrap_or_default())
-            && max_price.is_none_or(|most| vendor["price"].as_u64().is_some_and(|price| price <= most))
-            && rooms.any(|room| room["free"].as_u64() >= class["chunk_bytes"].as_u64())
-    };
-    let able: Vec<&Value> = vendors.iter().filter(takes).collect();
-    let mut named: Vec<&str> = able.iter().filter_map(|vendor| vendor["zone"].as_str()).collect();
-    named.retain(|zone| !zone.is_empty());
-    named.sort_unstable();
-    named.dedup();
-    let what = if (able.len() as u64) < copies {
-        let mut terms = "are there with room".to_owned();
-        for term in [
-            device_class.map(|class| format!(" on {class}")),
-            max_price.map(|price| format!(" for at most {price}")),
-            (!regions.is_empty()).then(|| format!(" in {}", regions.join(" or "))),
-        ] {
-            terms.push_str(&term.unwrap_or_default());
-        }
-        format!(
-            "class {name} wants {copies} copies, each at a vendor of its own, and {} {terms}",
-            able.len()
-        )
-    } else if (named.len() as u64) < zones {
-        format!(
-            "class {name} wants its copies in {zones} zones, and the vendors that are there are in {}",
-            named.len()
-        )
-    } else {
-        return None;
-    };
-    let remedy = format!(
-        "start or invite more vendors (`ullage admin vendor list` shows who is there), or ask less: \
-         `ullage admin class set {name}`"
-    );
-    Some(Fault::new(what, remedy))
-}
-
-fn entries(value: &Value) -> &[Value] {
-    value.as_array().map(Vec::as_slice).unwrap_or_default()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::lacks;
-    use serde_json::{Value, json};
-
-    fn vendor(zone: &str, class: &str, free: u64, state: &str) -> Value {
-        json!({
-            "state": state, "plan": "stay", "zone": zone, "price": 10,
-            "rooms": [{"device_class": class, "free": free}],
-        })
+    let findings = findings::in_status(status);
+    if findings
+        .iter()
+        .any(|finding| finding.code == Code::SpaceLow.name())
+    {
+        return Ok(());
     }
-
-    #[test]
-    fn a_class_is_told_what_it_lacks() {
-        let vendors = [
-            vendor("a", "ssd", 100, "alive"),
-            vendor("a", "ssd", 100, "alive"),
-            vendor("b", "hdd", 100, "alive"),
-            vendor("c", "ssd", 3, "alive"),
-            vendor("d", "ssd", 100, "dead"),
-        ];
-        let class = |more: Value| {
-            let mut class = json!({"name": "COLD", "copies": 2, "zones": 0, "chunk_bytes": 50});
-            for (name, value) in more.as_object().into_iter().flatten() {
-                class[name] = value.clone();
-            }
-            lacks(&class, &vendors).map(|fault| fault.what)
-        };
-        assert_eq!(class(json!({})), None);
-        assert_eq!(
-            class(json!({"copies": 3, "zones": 2, "device_class": null})),
-            None
-        );
-        let few = class(json!({"copies": 4})).unwrap();
-        assert!(
-            few.contains("wants 4 copies") && few.contains("and 3 are there"),
-            "{few}"
-        );
-        let disks = class(json!({"device_class": "hdd"})).unwrap();
-        assert!(disks.contains("1 are there with room on hdd"), "{disks}");
-        let zones = class(json!({"zones": 3})).unwrap();
-        assert!(zones.contains("in 3 zones") && zones.ends_with("in 2"), "{zones}");
-        let cheap = class(json!({"max_price": 9})).unwrap();
-        assert!(cheap.contains("0 are there with room for at most 9"), "{cheap}");
-    }
+    report.well(&format!("{percent} % of the capacity is free"))
 }

@@ -1,5 +1,6 @@
 //! The admin API's errors: a status, a code for programs, a message for people.
 
+use super::findings::NoQuorum;
 use crate::api::s3::S3Error;
 use crate::api::s3_client::signing::Unsignable;
 use crate::cluster::local_fats::LocalFatError;
@@ -17,6 +18,8 @@ pub(super) struct AdminError {
     pub(super) status: StatusCode,
     pub(super) code: &'static str,
     pub(super) message: String,
+    #[serde(flatten)]
+    pub(super) health: Option<Box<NoQuorum>>,
 }
 
 pub(super) type Result<T> = std::result::Result<T, AdminError>;
@@ -27,6 +30,7 @@ impl AdminError {
             status,
             code,
             message: message.into(),
+            health: None,
         }
     }
 
@@ -43,11 +47,11 @@ impl AdminError {
     }
 
     pub(super) fn starting() -> Self {
-        Self::new(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "Unavailable",
-            "the gateway has not reached the metadata service yet; see its log",
-        )
+        let message = "the gateway has not reached the metadata service yet; see its log";
+        Self {
+            health: Some(Box::new(NoQuorum::new())),
+            ..Self::new(StatusCode::SERVICE_UNAVAILABLE, "Unavailable", message)
+        }
     }
 
     pub(super) fn forbidden() -> Self {

@@ -9,6 +9,7 @@ mod class_views;
 mod console;
 mod error;
 mod fat_views;
+mod findings;
 mod handlers;
 mod history;
 mod members;

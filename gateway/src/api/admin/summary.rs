@@ -1,34 +1,30 @@
-//! The state of the store in one sentence: what a person wants to know first.
+//! The leader's health report in one sentence.
 
 use ullage_model::fat::rows::{ChunkCounts, MoveReason};
+use ullage_model::health::{Code, Finding, HealthReport, Severity, Unreadable};
 use ullage_model::limits::CHUNK_BYTES_DEFAULT;
 use ullage_model::units::in_words;
 use ullage_model::wire::upkeep::UpkeepReply;
 
+/// The sentence quotes at most this many findings.
+const CAUSES_MAX: usize = 3;
+
 /// What the sentence is made of.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Facts<'a> {
-    /// Number of vendors that have not been shut out.
+    /// Number of vendors that have not been removed.
     pub(super) vendors: u64,
-    /// Those of them that have copies and are not heard, and devices that are gone.
-    pub(super) away: &'a [String],
-    /// Those that have failed so many audits that they are to end up empty.
-    pub(super) distrusted: &'a [String],
-    /// Those that answer no audits.
-    pub(super) unaudited: &'a [String],
-    /// They are so many that all copies of a chunk may be there.
-    pub(super) unreadable: bool,
     /// Bytes that copies take.
     pub(super) used: u64,
     /// Bytes offered in all.
     pub(super) capacity: u64,
-    /// Copies are being judged anew, since a vendor, a class or the format level has changed.
+    /// A placement scan is running, because a vendor, a class or the format level has changed.
     pub(super) checking: bool,
-    /// How copies do, if the metadata service tells.
-    pub(super) upkeep: Option<&'a UpkeepReply>,
+    pub(super) report: &'a HealthReport,
+    pub(super) upkeep: &'a UpkeepReply,
 }
 
-fn count(number: u64, noun: &str) -> String {
+pub(super) fn count(number: u64, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
@@ -51,126 +47,73 @@ pub(super) enum Verdict {
     AtRisk,
 }
 
-/// The sentence, and whether all is well.
+/// The sentence, and whether the store is healthy.
 pub(super) fn summary(facts: &Facts<'_>) -> (String, Verdict) {
-    let away = facts.away;
+    let findings = &facts.report.findings;
+    if !facts.report.is_healthy() {
+        let affects_reads =
+            |finding: &Finding| finding.is(Code::DataLost) || finding.is(Code::DataUnreadable);
+        let state = match findings.iter().any(affects_reads) {
+            true => "data at risk",
+            false => "at risk",
+        };
+        let causes = causes(findings.iter().filter(|finding| finding.unhealthy));
+        let repair = repair_time(facts.upkeep).map(|time| format!("; repair is running, {time} left"));
+        let line = format!("{state}: {causes}{}", repair.unwrap_or_default());
+        return (line, Verdict::AtRisk);
+    }
     let store = format!(
         "{}, {} of {} used",
         count(facts.vendors, "vendor"),
         in_words(facts.used),
         in_words(facts.capacity)
     );
-    let Some((upkeep, chunks)) = facts.upkeep.and_then(|it| Some((it, it.chunks?))) else {
-        return match away.is_empty() {
-            true => (format!("healthy: {store}"), Verdict::Healthy),
-            false => (format!("{} away: {store}", away.join(", ")), Verdict::AtRisk),
-        };
+    let warnings = match causes(
+        findings
+            .iter()
+            .filter(|finding| finding.severity > Severity::Info),
+    ) {
+        causes if causes.is_empty() => causes,
+        causes => format!("; warning: {causes}"),
     };
-    let is_away = match away {
-        [] => String::new(),
-        [one] => format!("; {one} is away"),
-        many => format!("; {} are away", many.join(", ")),
+    let Some(chunks) = facts.upkeep.chunks else {
+        return (format!("healthy: {store}{warnings}"), Verdict::Healthy);
     };
-    let missing = chunks.last + chunks.degraded;
-    if chunks.lost > 0 {
-        let lost = count(chunks.lost, "chunk");
-        let until = match away.is_empty() {
-            true => "is left at the vendors that are there",
-            false => "can be read until a vendor comes back",
-        };
-        return (
-            format!("data at risk: no copy of {lost} {until}{is_away}"),
-            Verdict::AtRisk,
-        );
-    }
-    if missing > 0 {
-        let one_left = match chunks.last {
-            0 => String::new(),
-            last => format!(", {last} with only one left"),
-        };
-        let lack = match missing {
-            1 => "1 chunk lacks a copy".to_owned(),
-            many => format!("{many} chunks lack a copy"),
-        };
-        let progress = progress(upkeep, missing);
-        return (
-            format!("at risk: {lack}{one_left}{is_away}; {progress}"),
-            Verdict::AtRisk,
-        );
-    }
-    if !away.is_empty() {
-        let away = is_away.trim_start_matches("; ");
-        let unreadable = match facts.unreadable {
-            true => "; some objects cannot be read meanwhile",
-            false => "",
-        };
-        let line = format!(
-            "at risk: {away}{unreadable}; copies that lie there are made again if that lasts: {store}"
-        );
-        return (line, Verdict::AtRisk);
-    }
-    if !facts.distrusted.is_empty() {
-        let line = format!(
-            "at risk: {} failed to prove again and again that copies are there, which go to others: {store}",
-            facts.distrusted.join(", ")
-        );
-        return (line, Verdict::AtRisk);
-    }
     if facts.checking {
-        return (format!("copies are being checked: {store}"), Verdict::Checking);
+        let line = format!("copies are being checked: {store}{warnings}");
+        return (line, Verdict::Checking);
     }
     let moving = match chunks.misplaced {
         0 => String::new(),
-        _ if !is_moving(upkeep) && !upkeep.waiting.is_empty() => format!("; {}", waiting(upkeep)),
-        misplaced => format!("; {} on the way to another vendor", count(misplaced, "chunk")),
+        misplaced => format!("; {} to be moved to another vendor", count(misplaced, "chunk")),
     };
-    let unaudited = match facts.unaudited {
-        [] => String::new(),
-        names => format!("; not audited: {}", names.join(", ")),
-    };
-    (
-        format!("healthy: {store}, every chunk has its copies{moving}{unaudited}"),
-        Verdict::Healthy,
-    )
+    let line = format!("healthy: {store}, every chunk has its copies{moving}{warnings}");
+    (line, Verdict::Healthy)
 }
 
-/// Whether copies are on their way that chunks need.
-fn is_moving(upkeep: &UpkeepReply) -> bool {
-    let needed = |why| {
-        matches!(
-            why,
-            MoveReason::Repair | MoveReason::Drain | MoveReason::Placement
-        )
-    };
-    let mut moves = upkeep.moves.iter();
-    moves.any(|done| needed(done.why) && done.in_flight > 0)
+/// The causes of the first findings, and the number of the others.
+fn causes<'a>(mut findings: impl Iterator<Item = &'a Finding>) -> String {
+    let quoted = findings.by_ref().take(CAUSES_MAX);
+    let quoted: Vec<&str> = quoted.map(|finding| finding.cause.as_str()).collect();
+    match findings.count() {
+        0 => quoted.join("; "),
+        more => format!("{}; and {more} more", quoted.join("; ")),
+    }
 }
 
-/// Why chunks wait.
-fn waiting(upkeep: &UpkeepReply) -> String {
-    let reasons = upkeep.waiting.iter();
-    let reasons = reasons.map(|(reason, chunks)| format!("{} wait: {reason}", count(*chunks, "chunk")));
-    reasons.collect::<Vec<_>>().join(", ")
-}
-
-/// What is being done for chunks that lack copies.
-fn progress(upkeep: &UpkeepReply, missing: u64) -> String {
+/// An estimate of the time until every chunk has its copies; `None` unless repair is running.
+fn repair_time(upkeep: &UpkeepReply) -> Option<String> {
+    let missing = upkeep.chunks.map_or(0, |chunks| chunks.last + chunks.degraded);
     let repairs = || upkeep.moves.iter().filter(|done| done.why == MoveReason::Repair);
-    if repairs().all(|done| done.in_flight == 0) {
-        return match upkeep.waiting.is_empty() {
-            true => "they will be made again in a moment".to_owned(),
-            false => waiting(upkeep),
-        };
+    if missing == 0 || repairs().all(|done| done.in_flight == 0) {
+        return None;
     }
     let (copies, bytes) = repairs().fold((0, 0), |(copies, bytes), done| {
         (copies + done.copies, bytes + done.bytes)
     });
     let average = bytes.checked_div(copies).unwrap_or(CHUNK_BYTES_DEFAULT);
     let rate = upkeep.vendors.iter().map(|vendor| vendor.bytes_per_second).sum();
-    match time_left(missing.saturating_mul(average), rate) {
-        Some(time) => format!("they are being made again, {time} left"),
-        None => "they are being made again".to_owned(),
-    }
+    time_left(missing.saturating_mul(average), rate)
 }
 
 /// Numbers of chunks as the API answers them.
@@ -186,16 +129,22 @@ pub(super) struct Chunks {
     lost: u64,
     /// With copies that are to lie elsewhere.
     moving: u64,
+    /// Not lost, but with all copies on vendors or devices that are offline. They are also counted above.
+    unreadable: u64,
+    /// The leader is still counting them, or runs a release that does not count them.
+    unreadable_is_lower_bound: bool,
 }
 
-impl From<ChunkCounts> for Chunks {
-    fn from(counts: ChunkCounts) -> Self {
+impl Chunks {
+    pub(super) fn new(counts: ChunkCounts, unreadable: Unreadable) -> Self {
         Self {
             full: counts.full + counts.misplaced,
             degraded: counts.degraded,
             last: counts.last,
             lost: counts.lost,
             moving: counts.misplaced,
+            unreadable: unreadable.chunks,
+            unreadable_is_lower_bound: unreadable.scanning,
         }
     }
 }
@@ -203,110 +152,61 @@ impl From<ChunkCounts> for Chunks {
 #[cfg(test)]
 mod tests {
     use super::{Facts, Verdict, in_words, summary, time_left};
-    use ullage_model::fat::rows::{ChunkCounts, MoveReason};
-    use ullage_model::wire::upkeep::{MovesDone, UpkeepReply};
+    use ullage_model::fat::rows::ChunkCounts;
+    use ullage_model::health::{Code, Finding, HealthReport, Subject};
+    use ullage_model::wire::upkeep::{UpkeepReply, UpkeepReply2};
 
-    fn upkeep(chunks: ChunkCounts, in_flight: u64, waiting: &[(&str, u64)]) -> UpkeepReply {
-        UpkeepReply {
-            chunks: Some(chunks),
+    /// The summary of findings whose causes are their codes.
+    fn summary_of(codes: &[Code], checking: bool) -> (String, Verdict) {
+        let finding = |code: &Code| Finding::new(*code, Subject::Cluster, code.name(), "");
+        let report = HealthReport {
+            findings: codes.iter().map(finding).collect(),
+            ..HealthReport::default()
+        };
+        let upkeep = UpkeepReply::from(UpkeepReply2 {
+            chunks: Some(ChunkCounts::default()),
             surveying: false,
             vendors: Vec::new(),
-            moves: vec![MovesDone {
-                why: MoveReason::Repair,
-                copies: 0,
-                bytes: 0,
-                failed: 0,
-                in_flight,
-            }],
-            waiting: waiting
-                .iter()
-                .map(|(reason, chunks)| ((*reason).to_owned(), *chunks))
-                .collect(),
+            moves: Vec::new(),
+            waiting: Vec::new(),
             oldest_ms: None,
             backup: None,
-            health: None,
-            space: Default::default(),
-            scrubs: Vec::new(),
-        }
-    }
-
-    fn facts<'a>(away: &'a [String], upkeep: &'a UpkeepReply) -> Facts<'a> {
-        Facts {
+        });
+        summary(&Facts {
             vendors: 4,
-            away,
-            distrusted: &[],
-            unaudited: &[],
-            unreadable: away.len() > 1,
             used: 12_300 << 30,
             capacity: 40 << 40,
-            checking: false,
-            upkeep: Some(upkeep),
-        }
-    }
-
-    fn said(away: &[&str], chunks: ChunkCounts, in_flight: u64, waiting: &[(&str, u64)]) -> (String, bool) {
-        let away: Vec<String> = away.iter().map(|name| (*name).to_owned()).collect();
-        let (line, verdict) = summary(&facts(&away, &upkeep(chunks, in_flight, waiting)));
-        (line, verdict == Verdict::Healthy)
+            checking,
+            report: &report,
+            upkeep: &upkeep,
+        })
     }
 
     #[test]
-    fn who_answers_no_audits_is_named() {
-        let upkeep = upkeep(ChunkCounts::default(), 0, &[]);
-        let unaudited = ["v2".to_owned(), "v3".to_owned()];
-        let (line, verdict) = summary(&Facts {
-            unaudited: &unaudited,
-            ..facts(&[], &upkeep)
-        });
-        assert!(line.ends_with("has its copies; not audited: v2, v3"), "{line}");
-        assert_eq!(verdict, Verdict::Healthy);
+    fn healthy_summary_quotes_warnings_but_not_advice() {
+        let healthy = "healthy: 4 vendors, 12 TiB of 40 TiB used, every chunk has its copies";
+        assert_eq!(
+            summary_of(&[Code::BackupMissing], false),
+            (healthy.to_owned(), Verdict::Healthy)
+        );
+        assert_eq!(
+            summary_of(&[Code::SpaceLow, Code::BackupMissing], false),
+            (format!("{healthy}; warning: space_low"), Verdict::Healthy)
+        );
+        assert_eq!(summary_of(&[], true).1, Verdict::Checking);
     }
 
     #[test]
-    fn the_worst_is_said_first() {
-        let chunks = ChunkCounts {
-            full: 100,
-            ..ChunkCounts::default()
-        };
-        let (line, healthy) = said(&[], chunks, 0, &[]);
+    fn unhealthy_summary_quotes_the_first_causes_even_during_a_scan() {
         assert_eq!(
-            line,
-            "healthy: 4 vendors, 12 TiB of 40 TiB used, every chunk has its copies"
+            summary_of(&[Code::VendorOffline, Code::SpaceLow], true),
+            ("at risk: vendor_offline".to_owned(), Verdict::AtRisk)
         );
-        assert!(healthy);
-        let (line, healthy) = said(&["v1"], chunks, 0, &[]);
-        assert!(line.starts_with("at risk: v1 is away; copies"), "{line}");
-        assert!(!healthy);
-        let (line, _) = said(&["v1", "v2"], chunks, 0, &[]);
-        assert!(line.contains("some objects cannot be read"), "{line}");
-        let drained = ChunkCounts {
-            misplaced: 7,
-            ..chunks
-        };
-        let (line, _) = said(&[], drained, 0, &[("no other vendor has room", 7)]);
-        assert!(
-            line.ends_with("7 chunks wait: no other vendor has room"),
-            "{line}"
-        );
-        let short = ChunkCounts {
-            degraded: 5,
-            last: 1,
-            ..chunks
-        };
-        let (line, healthy) = said(&["v2"], short, 2, &[]);
+        let offline = Code::VendorOffline;
         assert_eq!(
-            line,
-            "at risk: 6 chunks lack a copy, 1 with only one left; v2 is away; they are being made again"
+            summary_of(&[Code::DataUnreadable, offline, offline, offline, offline], false).0,
+            "data at risk: data_unreadable; vendor_offline; vendor_offline; and 2 more"
         );
-        assert!(!healthy);
-        let (line, _) = said(&[], short, 0, &[("no room in zone b", 6)]);
-        assert!(line.ends_with("6 chunks wait: no room in zone b"), "{line}");
-        let (line, healthy) = said(&["v1", "v2"], ChunkCounts { lost: 1, ..short }, 0, &[]);
-        assert!(
-            line.starts_with("data at risk: no copy of 1 chunk can be read"),
-            "{line}"
-        );
-        assert!(line.ends_with("v1, v2 are away") && !healthy, "{line}");
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use super::Call;
 use super::error::{AdminError, Result};
+use super::findings::{FindingView, fallback_for_chunks, fallback_for_vendor};
 use super::handlers::document;
 use super::summary::{Chunks, Facts, Verdict, summary, time_left};
 use crate::api::audit::{AUDIT, AuditLine};
@@ -10,9 +11,10 @@ use serde::{Deserialize, Serialize};
 use tracing::info;
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::fat::rows::{RoomRow, VendorPlan, VendorRow, VendorState};
+use ullage_model::health::{HealthReport, Unreadable};
 use ullage_model::ids::VendorId;
 use ullage_model::units::{self, in_words};
-use ullage_model::wire::agent::{DeviceState, Leave};
+use ullage_model::wire::agent::Leave;
 use ullage_model::wire::upkeep::{Quarantined, Strain, UpkeepReply};
 
 /// `/v1/upkeep`
@@ -22,6 +24,8 @@ pub(super) struct Upkeep {
     healthy: bool,
     /// Nothing is known to be wrong, but copies are being judged anew.
     checking: bool,
+    /// The most severe first.
+    findings: Vec<FindingView>,
     chunks: Option<Chunks>,
     surveying: bool,
     /// Vendors that were told to end, by their names; absent if there are none.
@@ -120,8 +124,10 @@ pub(super) async fn upkeep_of(
     vendors: Vec<(VendorRow, Vec<(String, RoomRow)>)>,
     now: ClusterTime,
 ) -> Result<Upkeep> {
-    let reply = call.store.upkeep().await?;
-    let (mut there, mut away, mut shown) = (0, Vec::new(), Vec::new());
+    let mut reply = call.store.upkeep().await?;
+    let reported = reply.health.take();
+    let mut fallback = fallback_for_chunks(reply.chunks.unwrap_or_default());
+    let (mut there, mut shown) = (0, Vec::new());
     let (mut used, mut capacity) = (0, 0);
     let is_swept = |vendor| {
         let mut plans = reply.vendors.iter();
@@ -135,7 +141,6 @@ pub(super) async fn upkeep_of(
         let found = standings.find(|(it, _)| *it == vendor);
         found.map(|(_, standing)| *standing).unwrap_or_default()
     };
-    let mut unaudited = Vec::new();
     for (row, rooms) in vendors {
         let mut known = reply.vendors.iter();
         if known.any(|it| it.vendor == row.vendor && it.leaving.is_some()) {
@@ -143,9 +148,6 @@ pub(super) async fn upkeep_of(
         }
         let is_distrusted = row.state != VendorState::Revoked && standing(row.vendor).distrusted.is_some();
         let is_unaudited = row.state != VendorState::Revoked && standing(row.vendor).no_part.is_some();
-        if is_unaudited {
-            unaudited.push(row.name.clone());
-        }
         if is_distrusted {
             distrusted.push(row.name.clone());
         }
@@ -154,9 +156,7 @@ pub(super) async fn upkeep_of(
         swept |= of_vendor > 0 && is_swept(row.vendor);
         if row.state != VendorState::Revoked {
             there += 1;
-            if of_vendor > 0 {
-                away.extend(what_is_away(&row, &reply, now));
-            }
+            fallback.extend(fallback_for_vendor(&row, of_vendor > 0, is_distrusted));
             used += of_vendor;
             capacity += rooms.iter().map(|(_, room)| room.capacity).sum::<u64>();
         }
@@ -179,18 +179,20 @@ pub(super) async fn upkeep_of(
         }
         shown.push(vendor);
     }
-    let classes = call.store.classes().await?;
-    let fewest = classes.iter().map(|class| class.copies as usize).min();
+    let report = reported.unwrap_or_else(|| HealthReport {
+        unreadable: Unreadable {
+            chunks: 0,
+            scanning: !fallback.is_empty(),
+        },
+        findings: fallback,
+    });
     let facts = Facts {
         vendors: there,
-        unreadable: fewest.is_some_and(|copies| away.len() >= copies),
-        away: &away,
-        distrusted: &distrusted,
-        unaudited: &unaudited,
         used,
         capacity,
         checking: reply.surveying || swept,
-        upkeep: Some(&reply),
+        report: &report,
+        upkeep: &reply,
     };
     let (summary, verdict) = summary(&facts);
     let mut quarantined = Quarantined::default();
@@ -213,7 +215,8 @@ pub(super) async fn upkeep_of(
         summary,
         healthy: verdict == Verdict::Healthy,
         checking: verdict == Verdict::Checking,
-        chunks: reply.chunks.map(Chunks::from),
+        chunks: reply.chunks.map(|counts| Chunks::new(counts, report.unreadable)),
+        findings: report.findings.into_iter().map(FindingView::from).collect(),
         surveying: reply.surveying,
         leaving,
         distrusted,
@@ -225,18 +228,6 @@ pub(super) async fn upkeep_of(
         waiting: waiting.collect(),
         vendors: shown,
     })
-}
-
-/// What of a vendor is away, in words: all of it, or a device.
-fn what_is_away(row: &VendorRow, reply: &UpkeepReply, now: ClusterTime) -> Option<String> {
-    if row.state != VendorState::Healthy {
-        let plan = reply.vendors.iter().find(|it| it.vendor == row.vendor);
-        let announced = plan.is_some_and(|it| it.plan.in_maintenance(now));
-        let why = if announced { " (maintenance)" } else { "" };
-        return Some(format!("{}{why}", row.name));
-    }
-    let gone = row.devices.iter().any(|device| device.state == DeviceState::Gone);
-    gone.then(|| format!("a device of {}", row.name))
 }
 
 fn shown_vendor(

@@ -1,6 +1,7 @@
 //! The store's room: how much there is, which vendors offer it, what is leased, and the paths to it.
 
 use crate::api::admin::error::Result;
+use crate::api::admin::findings::status_error;
 use crate::api::admin::upkeep::{leaving_in_words, plan_in_a_word};
 use crate::api::admin::views::{Lease, Path, Room, Status, Vendor};
 use crate::api::admin::{Call, upkeep};
@@ -14,13 +15,13 @@ const VENDORS_ASKED: usize = 32;
 
 /// The state of the store as a whole, which this gateway serves at `s3`.
 pub(super) async fn status(call: &Call, s3: Option<String>) -> Result<Status> {
-    let vendors = call.store.vendors().await?;
+    let vendors = call.store.vendors().await.map_err(status_error)?;
     let admitted = vendors
         .iter()
         .filter(|(row, _)| row.state != VendorState::Revoked);
     let rooms = admitted.flat_map(|(_, rooms)| rooms);
     let room = rooms.fold(Room::default(), |sum, (_, row)| sum.plus(row));
-    let status = call.store.status().await?;
+    let status = call.store.status().await.map_err(status_error)?;
     // While old and new metadata nodes work side by side, some cannot tell.
     let upkeep = upkeep::upkeep_of(call, vendors, status.cluster_time).await;
     let upkeep = upkeep.map_err(|error| {
