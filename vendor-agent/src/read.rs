@@ -167,17 +167,17 @@ impl Agent {
             Err(WindowError::Device(DeviceError::WouldWait { .. })) => {}
             read => return Ok((first.frames, read?)),
         }
-        Ok((window.frames, self.read_window(window).await?))
+        Ok((window.frames, self.read_window(window, Wait::ForMedium).await?))
     }
 
     /// Reads and verifies a window where it may wait for the medium.
-    async fn read_window(self: &Arc<Self>, window: Window) -> Result<Vec<Bytes>, WindowError> {
+    async fn read_window(self: &Arc<Self>, window: Window, wait: Wait) -> Result<Vec<Bytes>, WindowError> {
         let permit = Arc::clone(&self.blocking_reads).acquire_owned().await;
         let agent = Arc::clone(self);
         let read = self.workers.blocking(move || {
             let _permit = permit;
             let opened = agent.devices.get(window.device)?;
-            read_frames(&*opened.device, &window, Wait::ForMedium, &agent.read_buffers)
+            read_frames(&*opened.device, &window, wait, &agent.read_buffers)
         });
         match read.await {
             Ok(frames) => frames,
@@ -321,7 +321,8 @@ fn read_frames(
 }
 
 impl Agent {
-    /// Re-reads every piece of a copy and checks it. Returns the bytes read.
+    /// Re-reads every piece of a copy from the medium and checks it. Returns the payload bytes read, which are fewer than the
+    /// pieces have if a device is offline.
     ///
     /// # Errors
     /// The device at fault, and whether the copy is lost (`true`) or damaged (`false`).
@@ -339,7 +340,7 @@ impl Agent {
                     first_frame: at,
                     frames,
                 };
-                match self.read_window(window).await {
+                match self.read_window(window, Wait::BypassCache).await {
                     Ok(_) => bytes += window.bytes() as u64,
                     Err(WindowError::Damaged) => return Err((row.device, false)),
                     // Of a device that is gone nothing is known.

@@ -20,6 +20,7 @@ mod reclaim;
 pub mod record;
 pub mod scan;
 mod segment;
+mod uncached;
 
 use bytes::{Bytes, BytesMut};
 use record::Record;
@@ -167,6 +168,8 @@ pub enum DeviceError {
 pub enum Wait {
     /// The call runs on a blocking thread and may wait for the medium.
     ForMedium,
+    /// As [`Wait::ForMedium`], but the bytes are read from the medium even if they are in the page cache.
+    BypassCache,
     /// The call runs where nothing may block: only bytes already in memory.
     Never,
 }

@@ -417,6 +417,16 @@ impl Device for DirectoryDevice {
         let flags = match wait {
             Wait::ForMedium => ReadWriteFlags::empty(),
             Wait::Never => ReadWriteFlags::NOWAIT,
+            Wait::BypassCache => {
+                let path = self.segments_path.join(segment::file_name(segment));
+                return super::uncached::read(&path, &file, offset, into).map_err(|error| {
+                    DeviceError::Read {
+                        device: self.id,
+                        segment,
+                        reason: error.to_string(),
+                    }
+                });
+            }
         };
         segment::read(&file, offset, into, flags).map_err(|error| match (wait, error) {
             (Wait::Never, Errno::AGAIN | Errno::OPNOTSUPP | Errno::IO) => {

@@ -1,0 +1,66 @@
+//! Reads that bypass the page cache. A scrub that reads cached pages verifies memory and misses damage on the medium.
+//!
+//! `O_DIRECT` is preferred, because it neither evicts pages that clients use nor fills the cache with cold data. Where it
+//! is not available, the cached pages of the range are dropped before an ordinary read.
+
+use super::direct::is_refusal;
+use rustix::fs::{Advice, OFlags};
+use std::fs::File;
+use std::io::{self, IoSliceMut};
+use std::num::NonZeroU64;
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
+use std::path::Path;
+
+/// Alignment of the offset, length and memory of a direct read. It is a multiple of the usual logical block sizes.
+const ALIGNMENT: usize = 4096;
+/// The kernel drops only folios that the range covers completely, so the range is widened to the usual largest folio.
+const FOLIO_BYTES: u64 = 2 * 1024 * 1024;
+
+/// Fills `into` from the medium with the bytes at `offset` of `file`, which is open at `path`.
+pub(super) fn read(path: &Path, file: &File, offset: u64, into: &mut [IoSliceMut<'_>]) -> io::Result<()> {
+    let bytes: usize = into.iter().map(|slice| slice.len()).sum();
+    let flags = i32::try_from(OFlags::DIRECT.bits()).unwrap_or_default();
+    // A failure to open, such as EMFILE, is no evidence of damage, so the file that is already open is used instead.
+    if let Ok(direct) = File::options().read(true).custom_flags(flags).open(path) {
+        match read_aligned(&direct, offset, bytes, into) {
+            Err(error) if is_refusal(&error) => {}
+            result => return result,
+        }
+    }
+    let start = offset - offset % FOLIO_BYTES;
+    let length = (offset + bytes as u64).next_multiple_of(FOLIO_BYTES) - start;
+    if let Err(error) = rustix::fs::fadvise(file, start, NonZeroU64::new(length), Advice::DontNeed) {
+        tracing::debug!(path = %path.display(), %error, "cannot drop cached pages before a scrub read");
+    }
+    Ok(super::segment::read(
+        file,
+        offset,
+        into,
+        rustix::io::ReadWriteFlags::empty(),
+    )?)
+}
+
+fn read_aligned(file: &File, offset: u64, bytes: usize, into: &mut [IoSliceMut<'_>]) -> io::Result<()> {
+    let skipped = usize::try_from(offset % ALIGNMENT as u64).unwrap_or_default();
+    let length = (skipped + bytes).next_multiple_of(ALIGNMENT);
+    let mut memory = vec![0; length + ALIGNMENT];
+    let start = memory.as_ptr().align_offset(ALIGNMENT).min(ALIGNMENT);
+    let buffer = &mut memory[start..start + length];
+    let mut filled = 0;
+    // The last block may extend beyond the end of the file.
+    while filled < skipped + bytes {
+        match file.read_at(&mut buffer[filled..], offset - skipped as u64 + filled as u64) {
+            Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+            Ok(read) => filled += read,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+    let mut rest = &buffer[skipped..];
+    for slice in into {
+        let (head, tail) = rest.split_at(slice.len());
+        slice.copy_from_slice(head);
+        rest = tail;
+    }
+    Ok(())
+}
