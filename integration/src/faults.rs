@@ -219,7 +219,21 @@ impl LoopFileSystem {
         self.mount()
     }
 
-    fn mount(&mut self) -> anyhow::Result<()> {
+    /// Detaches it from its mount point, even while processes have files open in it.
+    ///
+    /// # Errors
+    /// If it is not mounted.
+    pub fn unmount(&mut self) -> anyhow::Result<()> {
+        run(Command::new("umount").arg("-l").arg(&self.mount_point))?;
+        self.mounted = false;
+        Ok(())
+    }
+
+    /// Mounts it again after [`LoopFileSystem::unmount`].
+    ///
+    /// # Errors
+    /// If the kernel refuses.
+    pub fn mount(&mut self) -> anyhow::Result<()> {
         run(Command::new("mount")
             .args(["-o", "loop"])
             .arg(&self.image)

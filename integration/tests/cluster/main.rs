@@ -27,6 +27,7 @@ mod leader;
 mod main_job;
 mod monitoring;
 mod network;
+mod operations;
 mod partition;
 mod past;
 mod paths;

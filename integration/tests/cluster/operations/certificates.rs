@@ -1,0 +1,79 @@
+//! Vendors renew the certificates with which they authenticate to the other services.
+//!
+//! A certificate is valid for 14 days from the day before it was issued, and is renewed halfway. To obtain old certificates, the
+//! vendors join while their clocks and the metadata node's clock are set back.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context as _, ensure};
+use ullage_integration::clients::skip;
+use ullage_integration::cluster::{AgentPlan, Cluster, Node};
+use ullage_integration::daemon::{output_within, ullage};
+use ullage_integration::faults::{clock_off_by, wrong_clock};
+use ullage_integration::{metrics, settle};
+
+use super::fixture::{Fixture, TIMEOUT, edit_settings, plan};
+
+const DAY_S: u32 = 24 * 3600;
+/// The first certificate has expired. The second is due for renewal ten seconds later, when its vendor runs again.
+const AGES_S: [u32; 2] = [20 * DAY_S, 6 * DAY_S - 10];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn vendors_renew_certificates_that_are_due_or_have_expired() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let Some(library) = wrong_clock(directory.path())? else {
+        skip(
+            "vendors_renew_certificates_that_are_due_or_have_expired",
+            "no C compiler",
+        );
+        return Ok(());
+    };
+    let join_key = directory.path().join("join-key");
+    let generated = output_within(ullage(&[])?.arg("keygen").arg(&join_key), TIMEOUT)?;
+    ensure!(generated.status.success(), "{generated:?}");
+    let setting = format!("join_key_file = {join_key:?}");
+    let mut cluster = Cluster::prepare(plan(vec![AgentPlan::default(); 2], &setting))?;
+
+    for (agent, age_s) in cluster.agents.iter_mut().zip(AGES_S) {
+        let token = format!("join_token_file = {:?}", agent.directory.join("join-token"));
+        edit_settings(agent, |settings| settings.replace(&token, &setting))?;
+        let metad = &mut cluster.metads[0];
+        for node in [&mut *metad, &mut *agent] {
+            node.environment = clock_off_by(&library, &format!("-{age_s}"));
+            node.restart().await?;
+            node.environment.clear();
+        }
+        let days = days_left(agent).await?;
+        ensure!(days < 8.0, "the old certificate is valid for {days} days");
+        agent.kill()?;
+        metad.kill()?;
+    }
+
+    // Only the vendors' own keys can authorize the renewal.
+    for node in cluster.metads.iter().chain(&cluster.agents) {
+        edit_settings(node, |settings| settings.replace(&setting, ""))?;
+    }
+    cluster.restart_all().await?;
+    for agent in &cluster.agents {
+        settle::until(TIMEOUT, async || {
+            let days = days_left(agent).await?;
+            ensure!(days > 12.0, "{}: valid for {days} days", agent.name);
+            Ok(())
+        })
+        .await?;
+    }
+    cluster.wait_for_vendors(2).await?;
+    let mut store = Fixture::of("certificates", cluster).await?;
+    store.run(&["class", "set", "STANDARD", "--copies", "2"]).await?;
+    store.store(2).await?;
+    store.read_all().await
+}
+
+/// Returns the days from the real time until a vendor's certificate expires.
+async fn days_left(agent: &Node) -> anyhow::Result<f64> {
+    let page = agent.daemon.metrics().await?;
+    let metric = "ullage_agent_certificate_expiry_timestamp_seconds";
+    let expiry = metrics::sum(&page, metric, "use=\"cluster\"").context(metric)?;
+    let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs_f64();
+    Ok((expiry - now) / f64::from(DAY_S))
+}

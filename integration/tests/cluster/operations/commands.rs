@@ -1,0 +1,96 @@
+//! The commands that the pages for operators quote are accepted by the command line parser.
+//!
+//! Each command is run with `--help` appended. The parser rejects an unknown subcommand, an unknown flag or an invalid value before
+//! it reaches that flag, and nothing is executed. Missing arguments are not detected, because the text often names a command
+//! without them.
+
+use std::collections::BTreeMap;
+
+use anyhow::ensure;
+use ullage_integration::clients::repository;
+use ullage_integration::daemon::{output_within, ullage};
+use ullage_integration::process::visit_files;
+
+use super::fixture::TIMEOUT;
+
+const PAGES: [&str; 3] = ["docs/operations.md", "docs/placement.md", "docs/proofs.md"];
+/// The text abbreviates `ullage admin vendor list` to `vendor list`.
+const ADMIN_GROUPS: [&str; 4] = ["vendor ", "fat ", "class ", "metad "];
+/// Values that are tried for placeholders such as `SIZE` and `TIME`.
+const SAMPLE_VALUES: [&str; 3] = ["1", "1h", "1GiB"];
+
+#[test]
+fn every_documented_command_is_accepted_by_the_parser() -> anyhow::Result<()> {
+    for wrong in [
+        "ullage admin vendor retire NAME",
+        "ullage admin vendor drain NAME --gently",
+        "ullage admin vendor maintenance NAME --for long",
+    ] {
+        ensure!(parse(wrong).is_err(), "{wrong} is accepted");
+    }
+
+    let mut pages = Vec::from(PAGES.map(|page| repository().join(page)));
+    visit_files(&repository().join("docs/runbooks"), &mut |path| {
+        pages.push(path.to_owned())
+    });
+    let mut commands = BTreeMap::new();
+    for page in &pages {
+        let found = commands_in(&std::fs::read_to_string(page)?);
+        commands.extend(found.into_iter().map(|command| (command, page)));
+    }
+    ensure!(commands.len() > 60, "only {} commands were found", commands.len());
+    let rejected: Vec<String> = commands
+        .iter()
+        .filter_map(|(command, page)| Some(format!("{}: {:#}", page.display(), parse(command).err()?)))
+        .collect();
+    ensure!(rejected.is_empty(), "{}", rejected.join("\n"));
+    Ok(())
+}
+
+/// Returns the commands in the code blocks and code spans of a page, without comments, pipes and redirections.
+fn commands_in(page: &str) -> Vec<String> {
+    let mut commands = Vec::new();
+    for (index, part) in page.split("```").enumerate() {
+        if index % 2 == 1 {
+            commands.extend(part.lines().map(|line| line.trim_start_matches("$ ").to_owned()));
+            continue;
+        }
+        for span in part.split('`').skip(1).step_by(2) {
+            let is_abbreviated = ADMIN_GROUPS.iter().any(|group| span.starts_with(group));
+            let prefix = if is_abbreviated { "ullage admin " } else { "" };
+            commands.push(format!("{prefix}{span}"));
+        }
+    }
+    commands.retain(|command| command.starts_with("ullage "));
+    let without_shell_syntax = |command: &String| {
+        let words = command.split_whitespace();
+        let words = words.take_while(|word| !["#", "|", ">", "&&"].contains(word));
+        let words = words.map(|word| {
+            word.trim_matches(['[', ']', '\'', '"', '…'])
+                .trim_end_matches("...")
+        });
+        words
+            .filter(|word| !word.is_empty())
+            .collect::<Vec<_>>()
+            .join(" ")
+    };
+    commands.iter().map(without_shell_syntax).collect()
+}
+
+fn parse(command: &str) -> anyhow::Result<()> {
+    let is_placeholder = |word: &str| {
+        word.chars()
+            .all(|letter| letter.is_ascii_uppercase() || letter == ':')
+    };
+    let mut message = String::new();
+    for sample in SAMPLE_VALUES {
+        let words = command.split(' ').skip(1);
+        let arguments = words.map(|word| if is_placeholder(word) { sample } else { word });
+        let output = output_within(ullage(&[])?.args(arguments).arg("--help"), TIMEOUT)?;
+        if output.status.success() {
+            return Ok(());
+        }
+        message = String::from_utf8_lossy(&output.stderr).into_owned();
+    }
+    anyhow::bail!("{command}: {message}")
+}

@@ -1,0 +1,157 @@
+//! Metadata nodes whose disk is full or damaged, and their replacement at another address.
+
+use anyhow::{Context as _, ensure};
+use rustix::fs::{FallocateFlags, fallocate};
+use ullage_integration::admin_json::Member;
+use ullage_integration::clients::skip;
+use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
+use ullage_integration::faults::{FileSystem, LoopFileSystem, ruin};
+use ullage_integration::http1::Body;
+use ullage_integration::process::visit_files;
+use ullage_integration::s3::Request;
+use ullage_integration::{seed, settle};
+
+use super::fixture::{BUCKET, Fixture, TIMEOUT, edit_settings, plan};
+
+/// A node refuses new data when less than an eighth of a small disk is free.
+const DISK_BYTES: u64 = 1 << 30;
+const LEFT_FREE_BYTES: u64 = DISK_BYTES / 16;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn full_metadata_disk_refuses_writes_but_serves_reads_and_deletes() -> anyhow::Result<()> {
+    if let Some(reason) = LoopFileSystem::unavailable(FileSystem::Ext4) {
+        skip(
+            "full_metadata_disk_refuses_writes_but_serves_reads_and_deletes",
+            &reason,
+        );
+        return Ok(());
+    }
+    let directory = tempfile::tempdir()?;
+    let disk = LoopFileSystem::create(FileSystem::Ext4, directory.path(), DISK_BYTES)?;
+    let mut cluster = Cluster::prepare(plan(vec![AgentPlan::default(); 2], ""))?;
+    let node = &cluster.metads[0];
+    let (usual, mounted) = (node.data(), disk.path().join("data"));
+    edit_settings(node, |settings| {
+        settings.replace(&format!("{usual:?}"), &format!("{mounted:?}"))
+    })?;
+    cluster.start_all().await?;
+    let mut store = Fixture::of("full_metadata_disk", cluster).await?;
+    store.store(3).await?;
+
+    let other_file = disk.path().join("other");
+    let bytes = disk.free_bytes()? - LEFT_FREE_BYTES;
+    fallocate(
+        std::fs::File::create(&other_file)?,
+        FallocateFlags::empty(),
+        0,
+        bytes,
+    )?;
+    let request = Request::object("PUT", BUCKET, "refused");
+    let body = Body::Content(store.content("refused"));
+    settle::until(TIMEOUT, async || store.s3.send(&request, body).await?.expect(507)).await?;
+    let deleted = store.keys.remove(0);
+    settle::until(TIMEOUT, async || {
+        store.s3.delete(BUCKET, &deleted).await?;
+        store.s3.get(BUCKET, &deleted).await?.expect(404)
+    })
+    .await?;
+    store.read_all().await?;
+
+    std::fs::remove_file(other_file)?;
+    store.store_in("STANDARD").await?;
+    store.admin.wait_until_healthy(TIMEOUT).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_with_a_damaged_log_stops_and_is_replaced_at_another_address() -> anyhow::Result<()> {
+    let three_nodes = Plan {
+        metads: 3,
+        ..plan(vec![AgentPlan::default(); 2], "")
+    };
+    let mut store = Fixture::start("damaged_log", three_nodes).await?;
+    store.store(3).await?;
+    let damaged = wait_for_member(&store, 1, |member| member.voter).await?;
+    damage_log(&mut store, 1).await?;
+    store.store(1).await.context("with two of three nodes")?;
+
+    // The new node is not in `peers`, so it has no vote until the operator adds it.
+    let new = store.cluster.add_metad()?;
+    store.cluster.metads[new].spawn()?;
+    wait_for_member(&store, new, |member| !member.voter).await?;
+    let address = store.cluster.metads[new].address.to_string();
+    settle::until(TIMEOUT, async || {
+        let added = store
+            .admin
+            .run(&["metad", "add", &address, "--replaces", &damaged.node.0]);
+        let members = store.admin.members()?;
+        let voters = members.members.iter().filter(|member| member.voter);
+        let current = voters.filter(|member| member.node != damaged.node).count();
+        let replaced = current == 3 && members.members.len() == 3 && !members.joint;
+        ensure!(replaced, "{added:?}: {members:?}");
+        Ok(())
+    })
+    .await?;
+
+    // The gateway and the vendors find a leader whose address is not in their settings.
+    let member = wait_for_member(&store, new, |member| member.voter).await?;
+    store.run(&["metad", "transfer", &member.node.0]).await?;
+    store.store(1).await?;
+    store.cluster.metads[0].kill()?;
+    store
+        .store(1)
+        .await
+        .context("with the new node in the majority")?;
+    store.cluster.wait_for_vendors(2).await?;
+    store.read_all().await
+}
+
+/// Damages the tables of a node's log, and checks that the node refuses to start and keeps them.
+async fn damage_log(store: &mut Fixture, index: usize) -> anyhow::Result<()> {
+    let node = &mut store.cluster.metads[index];
+    // A start moves the entries from RocksDB's write-ahead file into tables.
+    node.stop().await?;
+    node.restart().await?;
+    node.stop().await?;
+    let mut tables = Vec::new();
+    visit_files(&node.data().join("raft-log"), &mut |path| {
+        if path.extension().is_some_and(|extension| extension == "sst") {
+            tables.push(path.to_owned());
+        }
+    });
+    ensure!(!tables.is_empty(), "the log has no table");
+    let mut random = seed::generator(store.seed, 1);
+    for table in &tables {
+        ruin(table, &mut random)?;
+    }
+    node.spawn()?;
+    let status = node.daemon.wait_exit(TIMEOUT).await?;
+    let log = node.daemon.log_tail();
+    let last_line = log.lines().last().unwrap_or_default();
+    ensure!(
+        !status.success() && last_line.contains("--replaces"),
+        "{status}: {log}"
+    );
+    ensure!(
+        tables.iter().all(|table| table.exists()),
+        "damaged tables were deleted"
+    );
+    Ok(())
+}
+
+async fn wait_for_member(
+    store: &Fixture,
+    index: usize,
+    expected: fn(&Member) -> bool,
+) -> anyhow::Result<Member> {
+    let address = store.cluster.metads[index].address.to_string();
+    settle::until(TIMEOUT, async || {
+        let members = store.admin.members()?.members;
+        let found = members
+            .iter()
+            .find(|member| member.address == address && expected(member));
+        found
+            .cloned()
+            .with_context(|| format!("{address} in {members:?}"))
+    })
+    .await
+}

@@ -1,0 +1,81 @@
+//! A standalone store loses its metadata and is restored from a backup.
+
+use anyhow::{Context as _, ensure};
+use ullage_integration::admin_json::Admin;
+use ullage_integration::content::Content;
+use ullage_integration::http1::Body;
+use ullage_integration::s3::S3;
+use ullage_integration::sign::Credentials;
+use ullage_integration::standalone::{Options, Standalone};
+use ullage_integration::{layout, patient, seed, settle};
+
+use super::fixture::{BUCKET, OBJECT_BYTES, TIMEOUT, json, lost_keys};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn standalone_store_is_restored_to_the_state_of_its_backup() -> anyhow::Result<()> {
+    let seed = seed::announce("standalone_restore");
+    let content = |key: &str| Content::new(seed, key, OBJECT_BYTES);
+    let directory = tempfile::tempdir()?;
+    let data = directory.path().join("data");
+    let backup = directory.path().join("backup").display().to_string();
+    let mut store = Standalone::start(Options::default().at(&data)).await?;
+    let (s3, admin) = (store.s3()?, Admin::of(&store)?);
+    admin.wait_until_well(TIMEOUT).await?;
+    s3.create_bucket(BUCKET).await?;
+    for key in ["kept", "deleted"] {
+        patient::put(&s3, BUCKET, key, Body::Content(content(key))).await?;
+    }
+    let created = json(&admin, &["user", "create", "alice"])?;
+    let field = |name: &str| created[name].as_str().map(str::to_owned).context("no key");
+    let alice = Credentials {
+        access_key: field("access_key")?,
+        secret_key: field("secret_key")?,
+    };
+    admin.run(&["backup", &backup])?;
+
+    admin.run(&["key", "delete", &alice.access_key])?;
+    patient::put(&s3, BUCKET, "later", Body::Content(content("later"))).await?;
+    s3.delete(BUCKET, "deleted").await?;
+    settle::until(TIMEOUT, async || {
+        let status = admin.status()?;
+        ensure!(
+            status.room.erasing == 0 && status.release_queue == 0,
+            "{status:?}"
+        );
+        Ok(())
+    })
+    .await?;
+    store.kill()?;
+    std::fs::remove_dir_all(layout::metad(&data))?;
+    std::fs::create_dir(layout::metad(&data))?;
+
+    let options = Options {
+        arguments: vec!["--restore-from".to_owned(), backup],
+        ..Options::default().at(&data)
+    };
+    let store = Standalone::start(options).await?;
+    let (s3, admin) = (store.s3()?, Admin::of(&store)?);
+    let as_alice = S3::new(store.s3_address(), alice);
+    settle::until(TIMEOUT, async || {
+        as_alice.check(BUCKET, "kept", content("kept")).await?;
+        s3.get(BUCKET, "later").await?.expect(404)?;
+        let (lost, status) = (lost_keys(&admin)?, json(&admin, &["status"])?);
+        ensure!(lost == ["deleted"], "{lost:?}");
+        ensure!(status["quarantined_copies"].as_u64() >= Some(2), "{status}");
+        Ok(())
+    })
+    .await?;
+
+    // Once the lost object is deleted, the quarantined copies can be erased without `--force`.
+    settle::until(TIMEOUT, async || {
+        s3.delete(BUCKET, "deleted").await?;
+        admin.run(&["vendor", "erase-quarantined", "--yes"])?;
+        let status = json(&admin, &["status"])?;
+        ensure!(status["quarantined_copies"].is_null(), "{status}");
+        Ok(())
+    })
+    .await?;
+    admin.wait_until_healthy(TIMEOUT).await?;
+    patient::put(&s3, BUCKET, "new", Body::Content(content("new"))).await?;
+    s3.check(BUCKET, "new", content("new")).await
+}
