@@ -93,10 +93,11 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageScrubOld", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 5h, exp_samples: []}
-  # No backup comes for a while; where there never was one, nobody is told.
+  # No backup is made for a while. A store that has never had one fires no alert.
   - interval: 4m
     input_series:
-      - {series: 'ullage_metad_backup_timestamp_seconds{instance="a"}', values: '3600x525 126000x150'}
+      - {series: 'ullage_health_finding{code="backup_old",severity="warning",instance="a"}', values: '0x405 1x120 0x150'}
+      - {series: 'ullage_health_finding{code="backup_missing",severity="info",instance="b"}', values: '1x675'}
     promql_expr_test:
       - {expr: *firing, eval_time: 26h, exp_samples: []}
       - expr: *firing
@@ -127,6 +128,7 @@ tests:
       - expr: *firing
         eval_time: 8m
         exp_samples:
+          - {labels: '{alertname="UllageMetadataAbsent", severity="critical"}', value: 1}
           - {labels: '{alertname="UllageMetadataNoLeader", severity="critical"}', value: 1}
       - {expr: *firing, eval_time: 13m, exp_samples: []}
   # The leader is left alone, and goes on believing that it leads.
@@ -467,3 +469,117 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageLifecycleClockBehind", severity="critical"}', value: 1}
       - {expr: *firing, eval_time: 35m, exp_samples: []}
+  # Findings without an alert of their own, including an unknown code. The leader changes meanwhile. Advice fires nothing.
+  - interval: 1m
+    input_series:
+      - {series: 'ullage_health_finding{code="class_unwritable",severity="critical",instance="a"}', values: '0x9 1x5 stale'}
+      - {series: 'ullage_health_finding{code="class_unwritable",severity="critical",instance="b"}', values: '_x16 1x13 0x10'}
+      - {series: 'ullage_health_finding{code="of_a_later_release",severity="warning",instance="a"}', values: '0x9 1x19 0x10'}
+      - {series: 'ullage_health_finding{code="vendor_drained",severity="info",instance="a"}', values: '1x40'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 8m, exp_samples: []}
+      - expr: 'count by (alertname, code, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 17m
+        exp_samples:
+          - {labels: '{alertname="UllageHealthFinding", code="class_unwritable", severity="critical"}', value: 1}
+      - expr: 'count by (alertname, code, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="UllageHealthFinding", code="class_unwritable", severity="critical"}', value: 1}
+          - {labels: '{alertname="UllageHealthFinding", code="of_a_later_release", severity="warning"}', value: 1}
+      - {expr: *firing, eval_time: 35m, exp_samples: []}
+  # A finding and the series that names the vendor fire one alert, with that name.
+  - interval: 1m
+    input_series:
+      - {series: 'ullage_health_finding{code="vendor_lost",severity="warning",instance="a"}', values: '0x11 1x17 0x10'}
+      - {series: 'ullage_metad_vendor_state{vendor="v1",state="dead",instance="a"}', values: '0x9 1x19 0x10'}
+    promql_expr_test:
+      - expr: 'count by (alertname, vendor) (ALERTS{alertstate="firing"})'
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="UllageVendorDead", vendor="v1"}', value: 1}
+      - {expr: *firing, eval_time: 35m, exp_samples: []}
+  # One metadata node of five is cut off. It reports that it has no leader, but the others have one.
+  - interval: 1m
+    input_series:
+      - {series: 'ullage_health_finding{code="metadata_no_quorum",severity="critical",instance="b"}', values: '0x9 1x19 0x10'}
+      - {series: 'ullage_health_finding{code="metadata_node_offline",severity="warning",instance="a"}', values: '0x9 1x19 0x10'}
+      - {series: 'ullage_metad_leads{instance="a"}', values: '1x40'}
+      - {series: 'ullage_metad_leads{instance="b"}', values: '0x40'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 20m, exp_samples: []}
+      - expr: *firing
+        eval_time: 28m
+        exp_samples:
+          - {labels: '{alertname="UllageMetadataQuorumAtRisk", severity="warning"}', value: 1}
+      - {expr: *firing, eval_time: 35m, exp_samples: []}
+  # The leader reports that it has lost its quorum.
+  - interval: 1m
+    input_series:
+      - {series: 'ullage_health_finding{code="metadata_no_quorum",severity="critical",instance="a"}', values: '0x9 1x19 0x10'}
+      - {series: 'ullage_metad_leads{instance="a"}', values: '1x40'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 8m, exp_samples: []}
+      - expr: *firing
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="UllageMetadataNoLeader", severity="critical"}', value: 1}
+      - {expr: *firing, eval_time: 35m, exp_samples: []}
+  # The only gateway of one of two clusters stops. The job has a name that does not mention Ullage.
+  - interval: 1m
+    input_series:
+      - {series: 'ullage_gateway_build_info{cluster="one",job="kubernetes-pods",instance="g"}', values: '1x9 stale _x19 1x10'}
+      - {series: 'up{cluster="one",job="kubernetes-pods",instance="g"}', values: '1x9 0x19 1x11'}
+      - {series: 'ullage_gateway_build_info{cluster="two",job="kubernetes-pods",instance="g"}', values: '1x40'}
+      - {series: 'up{cluster="two",job="kubernetes-pods",instance="g"}', values: '1x40'}
+      - {series: 'ullage_metad_build_info{cluster="one",job="kubernetes-pods",instance="m"}', values: '1x40'}
+      - {series: 'ullage_metad_build_info{cluster="two",job="kubernetes-pods",instance="m"}', values: '1x40'}
+      - {series: 'up{cluster="one",job="kubernetes-pods",instance="another-program"}', values: '0x40'}
+      - {series: 'up{cluster="three",job="kubernetes-pods",instance="g"}', values: '0x40'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 8m, exp_samples: []}
+      - expr: 'count by (alertname, cluster, instance) (ALERTS{alertstate="firing"})'
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="UllageGatewayAbsent", cluster="one"}', value: 1}
+          - {labels: '{alertname="UllageTargetDown", cluster="one", instance="g"}', value: 1}
+      - {expr: *firing, eval_time: 35m, exp_samples: []}
+  # All Pods of one of two clusters disappear, and their targets with them.
+  - interval: 1m
+    input_series:
+      - {series: 'ullage_metad_build_info{namespace="one",job="kubernetes-pods",instance="metad"}', values: '1x9 stale _x19 1x10'}
+      - {series: 'ullage_gateway_build_info{namespace="one",job="kubernetes-pods",instance="gateway"}', values: '1x9 stale _x19 1x10'}
+      - {series: 'ullage_metad_build_info{namespace="two",job="kubernetes-pods",instance="metad"}', values: '1x40'}
+      - {series: 'ullage_gateway_build_info{namespace="two",job="kubernetes-pods",instance="gateway"}', values: '1x40'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 8m, exp_samples: []}
+      - expr: 'count by (alertname, namespace) (ALERTS{alertstate="firing"})'
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="UllageGatewayAbsent", namespace="one"}', value: 1}
+          - {labels: '{alertname="UllageMetadataAbsent", namespace="one"}', value: 1}
+      - {expr: *firing, eval_time: 35m, exp_samples: []}
+  # A standalone store stops.
+  - interval: 1m
+    input_series:
+      - {series: 'ullage_standalone_build_info{job="kubernetes-pods",instance="s"}', values: '1x9 stale _x19 1x10'}
+      - {series: 'up{job="kubernetes-pods",instance="s"}', values: '1x9 0x19 1x11'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 8m, exp_samples: []}
+      - expr: *firing
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="UllageMetadataAbsent", severity="critical"}', value: 1}
+          - {labels: '{alertname="UllageTargetDown", severity="warning"}', value: 1}
+      - {expr: *firing, eval_time: 35m, exp_samples: []}
+  # A vendor stays down for longer than a day.
+  - interval: 1m
+    input_series:
+      - {series: 'ullage_agent_build_info{job="kubernetes-pods",instance="v"}', values: '1x9 stale _x1599 1x10'}
+      - {series: 'up{job="kubernetes-pods",instance="v"}', values: '1x9 0x1599 1x11'}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 26h
+        exp_samples:
+          - {labels: '{alertname="UllageTargetDown", severity="warning"}', value: 1}
+      - {expr: *firing, eval_time: 26h55m, exp_samples: []}

@@ -1,6 +1,10 @@
 # Alert rules of Ullage for Prometheus. README.md beside this file says how to have them loaded; each alert has its page in
 # docs/runbooks. Labels `cluster` and `namespace` tell stores apart where scrapes set them.
 # critical wakes somebody, warning is for working hours, info is good to know.
+#
+# The metadata leader evaluates health and exports `ullage_health_finding` (docs/health.md). That metric does not name machines,
+# and a leader of an earlier release does not export it. So a rule of the form `SERIES or on (cluster, namespace) FINDING` prefers
+# the series that has the labels or the count, and otherwise fires on the finding.
 groups:
   - name: ullage-shares
     rules:
@@ -35,24 +39,55 @@ groups:
               max by (cluster, namespace, vendor, device_class) (ullage_metad_capacity_bytes)
             ) > 0
           )
+  - name: ullage-health
+    rules:
+      # Every code that has no alert of its own, including the codes of later releases.
+      - alert: UllageHealthFinding
+        expr: |
+          max by (cluster, namespace, code) (ullage_health_finding{
+            severity="critical",
+            code!~"data_lost|data_on_last_copy|metadata_no_quorum|metadata_disk_full|no_gateway"
+          }) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The store reports {{ $labels.code }}"
+          description: "`ullage admin status` shows the cause, the machine and the next step."
+          runbook_url: https://docs.example.org/ullage/runbooks/HealthFinding.md
+      - alert: UllageHealthFinding
+        expr: |
+          max by (cluster, namespace, code) (ullage_health_finding{
+            severity="warning",
+            code!~"vendor_lost|vendor_distrusted|device_failed|device_damaged|space_low|metadata_node_offline|backup_old|delivery_failing"
+          }) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The store reports {{ $labels.code }}"
+          description: "`ullage admin status` shows the cause, the machine and the next step."
+          runbook_url: https://docs.example.org/ullage/runbooks/HealthFinding.md
   - name: ullage-data
     rules:
       - alert: UllageDataLost
         expr: |
           max by (cluster, namespace) (ullage_metad_chunks{copies="lost"}) > 0
+          or on (cluster, namespace)
+          max by (cluster, namespace) (ullage_health_finding{code="data_lost"}) > 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} chunks cannot be read"
+          summary: "Chunks have no readable copy left"
           description: "No copy of them can be read now: what they belong to answers errors until a vendor is back."
           runbook_url: https://docs.example.org/ullage/runbooks/DataLost.md
       - alert: UllageDataOnLastCopy
         expr: |
           max by (cluster, namespace) (ullage_metad_chunks{copies="last"}) > 0
+          or on (cluster, namespace)
+          max by (cluster, namespace) (ullage_health_finding{code="data_on_last_copy"}) > 0
         for: 15m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} chunks are down to their last copy"
+          summary: "Chunks are down to their last copy"
           description: "They should have more, and are lost if the vendor that has it is."
           runbook_url: https://docs.example.org/ullage/runbooks/DataOnLastCopy.md
       - alert: UllageRepairStalled
@@ -67,19 +102,23 @@ groups:
       - alert: UllageCopiesDamaged
         expr: |
           increase(ullage_agent_damaged_copies_total[1h]) > 0
+          or on (cluster, namespace)
+          max by (cluster, namespace) (ullage_health_finding{code="device_damaged"}) > 0
         for: 0m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has found damaged copies"
+          summary: '{{ or $labels.instance "A vendor" }} has found damaged copies'
           description: "They are made again from others; the device that had them should be looked at."
           runbook_url: https://docs.example.org/ullage/runbooks/CopiesDamaged.md
       - alert: UllageVendorDistrusted
         expr: |
           max by (cluster, namespace, vendor) (ullage_metad_vendor_distrusted) > 0
+          or on (cluster, namespace)
+          max by (cluster, namespace) (ullage_health_finding{code="vendor_distrusted"}) > 0
         for: 0m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.vendor }} has failed its audits"
+          summary: '{{ or $labels.vendor "A vendor" }} has failed its audits'
           description: "It could not show, again and again, that it has what it is to have. Its copies are made again elsewhere, unless a class could not be kept without it."
           runbook_url: https://docs.example.org/ullage/runbooks/VendorDistrusted.md
       - alert: UllageErasedCopyServed
@@ -111,18 +150,29 @@ groups:
           runbook_url: https://docs.example.org/ullage/runbooks/ScrubOld.md
       - alert: UllageBackupOld
         expr: |
-          time() - max by (cluster, namespace) (ullage_metad_backup_timestamp_seconds) > 26 * 3600
+          max by (cluster, namespace) (ullage_health_finding{code="backup_old"}) > 0
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "The last backup of the metadata is {{ $value | humanizeDuration }} old"
+          summary: "The last backup of the metadata is more than a day old"
           description: "If all metadata nodes were lost, everything stored since would be."
           runbook_url: https://docs.example.org/ullage/runbooks/BackupOld.md
   - name: ullage-metadata
     rules:
+      # A single node that is cut off also reports metadata_no_quorum, so the finding counts only while no other node leads.
       - alert: UllageMetadataNoLeader
         expr: |
           max by (cluster, namespace) (ullage_metad_leads) < 1
+          or
+          (
+            max by (cluster, namespace) (ullage_health_finding{code="metadata_no_quorum"}) > 0
+            unless on (cluster, namespace)
+            (
+              ullage_metad_leads == 1
+              unless on (cluster, namespace, instance)
+              ullage_health_finding{code="metadata_no_quorum"} > 0
+            )
+          )
           or
           (
             count by (cluster, namespace) (ullage_metad_build_info) * 2
@@ -143,6 +193,15 @@ groups:
           runbook_url: https://docs.example.org/ullage/runbooks/MetadataNoLeader.md
       - alert: UllageMetadataQuorumAtRisk
         expr: |
+          max by (cluster, namespace) (ullage_health_finding{code="metadata_node_offline"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A metadata node is offline"
+          description: "The metadata service tolerates fewer failures than it should. `ullage admin status` names the node."
+          runbook_url: https://docs.example.org/ullage/runbooks/MetadataQuorumAtRisk.md
+      - alert: UllageMetadataQuorumAtRisk
+        expr: |
           min by (cluster, namespace) (ullage_metad_raft_spare_voters) < 1
           and on (cluster, namespace)
           max by (cluster, namespace) (ullage_metad_members{role="voter"}) > 1
@@ -155,11 +214,13 @@ groups:
       - alert: UllageMetadataDiskFull
         expr: |
           ullage_metad_disk_low == 1
+          or on (cluster, namespace)
+          max by (cluster, namespace) (ullage_health_finding{code="metadata_disk_full"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The disk of metadata node {{ $labels.instance }} is full"
-          description: "Commands that add data are refused; deletes go on."
+          summary: 'The disk of {{ with $labels.instance }}metadata node {{ . }}{{ else }}a metadata node{{ end }} is full'
+          description: "While that node leads, commands that add data are rejected; deletes still work."
           runbook_url: https://docs.example.org/ullage/runbooks/MetadataDiskFull.md
       - alert: UllageMetadataDiskFilling
         expr: |
@@ -253,10 +314,12 @@ groups:
       - alert: UllageDeliveriesStuck
         expr: |
           max by (cluster, namespace, kind) (ullage_gateway_outbox_failing_targets) > 0
+          or on (cluster, namespace)
+          max by (cluster, namespace) (ullage_health_finding{code="delivery_failing"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} targets of {{ $labels.kind }} do not take what is sent"
+          summary: 'Deliveries to targets of {{ or $labels.kind "notifications or replication" }} fail'
           description: "It waits in their queues, and is tried again."
           runbook_url: https://docs.example.org/ullage/runbooks/DeliveriesStuck.md
       - alert: UllageDeliveriesStuck
@@ -299,7 +362,7 @@ groups:
     rules:
       - alert: UllageRoomLow
         expr: |
-          ullage:free_share < 0.15
+          max by (cluster, namespace) (ullage_health_finding{code="space_low"}) > 0
           or
           (predict_linear(ullage:free_share[1d], 5 * 86400) < 0 and ullage:free_share < 0.5)
         for: 30m
@@ -320,19 +383,23 @@ groups:
       - alert: UllageVendorDead
         expr: |
           max by (cluster, namespace, vendor) (ullage_metad_vendor_state{state="dead"}) == 1
+          or on (cluster, namespace)
+          max by (cluster, namespace) (ullage_health_finding{code="vendor_lost"}) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Vendor {{ $labels.vendor }} is silent"
+          summary: '{{ with $labels.vendor }}Vendor {{ . }}{{ else }}A vendor{{ end }} is unresponsive'
           description: "After ten minutes its copies are made again elsewhere."
           runbook_url: https://docs.example.org/ullage/runbooks/VendorDead.md
       - alert: UllageDeviceFailed
         expr: |
           ullage_agent_device_state{state=~"read_only|gone"} == 1
+          or on (cluster, namespace)
+          max by (cluster, namespace) (ullage_health_finding{code="device_failed"}) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Device {{ $labels.device }} of {{ $labels.instance }} is {{ $labels.state }}"
+          summary: "{{ if $labels.device }}Device {{ $labels.device }} of {{ $labels.instance }} is {{ $labels.state }}{{ else }}A device has failed{{ end }}"
           description: "Nothing is stored on it; if it is gone, its copies are made again elsewhere."
           runbook_url: https://docs.example.org/ullage/runbooks/DeviceFailed.md
   - name: ullage-services
@@ -365,8 +432,49 @@ groups:
           summary: "The certificate ({{ $labels.use }}) of {{ $labels.instance }} ends within a day"
           description: "After that, others refuse to speak with it."
           runbook_url: https://docs.example.org/ullage/runbooks/CertificateExpiring.md
+      - alert: UllageGatewayAbsent
+        expr: |
+          max by (cluster, namespace) (ullage_health_finding{code="no_gateway"}) > 0
+          or
+          (
+            group by (cluster, namespace) (last_over_time(ullage_gateway_build_info[6h]))
+            unless
+            group by (cluster, namespace) (ullage_gateway_build_info)
+          )
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No gateway is running"
+          description: "No S3 request is served."
+          runbook_url: https://docs.example.org/ullage/runbooks/GatewayAbsent.md
+      - alert: UllageMetadataAbsent
+        expr: |
+          group by (cluster, namespace) (
+            last_over_time(ullage_metad_build_info[6h])
+            or last_over_time(ullage_standalone_build_info[6h])
+            or ullage_gateway_build_info
+          )
+          unless
+          group by (cluster, namespace) (ullage_metad_build_info or ullage_standalone_build_info)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No metadata node responds to Prometheus"
+          description: "The store is probably down, and its health findings are unavailable."
+          runbook_url: https://docs.example.org/ullage/runbooks/MetadataAbsent.md
+      # The targets that have exported Ullage's metrics, whatever their job is called. They are remembered while they are down.
+      - record: ullage:target
+        expr: |
+          group by (cluster, namespace, job, instance, pod) (
+            ullage_metad_build_info or ullage_gateway_build_info or ullage_agent_build_info or ullage_standalone_build_info
+          )
+          or
+          (last_over_time(ullage:target[1d]) and on (cluster, namespace, job, instance, pod) up == 0)
+      # The job's name identifies targets that have never responded.
       - alert: UllageTargetDown
         expr: |
+          (up == 0 and on (cluster, namespace, job, instance, pod) ullage:target)
+          or
           up{job=~".*ullage.*"} == 0
         for: 10m
         labels: {severity: warning}

@@ -1,5 +1,5 @@
-# A Prometheus that watches the cluster of docs/examples/cluster on one machine. Put your own addresses in; the names of jobs
-# should have ullage in them: the alert TargetDown goes by that.
+# A Prometheus that watches the cluster of docs/examples/cluster on one machine. Put your own addresses in. Jobs can have
+# any name; with ullage in it, the alert TargetDown also fires for a target that has never responded.
 global:
   scrape_interval: 30s
   evaluation_interval: 30s
