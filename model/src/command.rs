@@ -8,6 +8,7 @@ mod session;
 
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::codec::versioned;
+use crate::fat::move_controls::{ControlChange, MOVE_CONTROLS_LEVEL, MoveKind};
 use crate::fat::query::ErasePermit;
 use crate::fat::rows::{
     AuditOutcome, ClassRow, ClassRow1, ClassRow2, CopyPlace, CopyRow, ErasureReceipt, InlineRow, MemberRow,
@@ -333,6 +334,13 @@ pub enum Command {
     ForgetPast,
     /// One bounded step of what lifecycle rules ask for.
     Lifecycle(LifecycleStep),
+    /// Pauses, resumes or limits repair or rebalancing.
+    ControlMoves {
+        /// Which of the two.
+        kind: MoveKind,
+        /// The new setting.
+        change: ControlChange,
+    },
 }
 
 /// See [`Command::AddCopy`].
@@ -383,6 +391,7 @@ impl Command {
             | Self::ForgetPast
             | Self::PlaceReserved { .. } => 5,
             Self::Lifecycle(_) => FEATURES_LEVEL,
+            Self::ControlMoves { .. } => MOVE_CONTROLS_LEVEL,
             _ => 1,
         }
     }

@@ -163,6 +163,7 @@ fn transition<R: Read>(step: &mut Step<'_, R>, command: &Command) -> Result<Repl
             less,
             more,
         } => fat::reservation::place(step, *reservation, less, more),
+        Command::ControlMoves { kind, change } => fat::move_controls::change(step, *kind, *change),
         Command::SettleAccounts { now } => fat::account::settle(step, *now),
         Command::Lifecycle(due) => namespace::lifecycle::take_step(step, due),
     }

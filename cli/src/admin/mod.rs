@@ -19,6 +19,7 @@ mod findings;
 mod http;
 mod interrupt;
 mod members;
+mod move_controls;
 mod overview;
 mod print;
 mod proof;
@@ -110,6 +111,12 @@ enum Command {
     /// Servers that offer room.
     #[command(subcommand)]
     Vendor(VendorCommand),
+    /// Pause, resume or limit repair: rebuilding lost copies, drains, and moves after a class has changed.
+    #[command(subcommand)]
+    Repair(move_controls::ControlCommand),
+    /// Pause, resume or limit rebalancing: moves from full vendors to empty ones.
+    #[command(subcommand)]
+    Rebalance(move_controls::ControlCommand),
     /// Placement rules (storage classes).
     #[command(subcommand)]
     Class(ClassCommand),
@@ -371,6 +378,8 @@ async fn ask(client: &Client, command: &Command, as_json: bool) -> anyhow::Resul
                 .pages(&format!("/v1/fat/vendor/{vendor}"), &[], "copies")
                 .await
         }
+        Command::Repair(command) => move_controls::request(client, "/v1/repair", command).await,
+        Command::Rebalance(command) => move_controls::request(client, "/v1/rebalance", command).await,
         Command::Reserve(command) => reserve::ask(client, command).await,
         Command::Lease(LeaseCommand::List) => client.get("/v1/leases", &[]).await,
         Command::Path { .. } => client.get("/v1/paths", &[]).await,

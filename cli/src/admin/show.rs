@@ -2,6 +2,7 @@
 
 use super::client::Client;
 use super::members::{self, InviteCommand};
+use super::move_controls;
 use super::print::{self, Numbers, list};
 use super::settlement::{self, Settlement};
 use super::{Command, FatCommand, KeyCommand, Options, UserCommand, VendorCommand};
@@ -69,6 +70,15 @@ fn introduce(command: &Command, answer: &Value) -> anyhow::Result<()> {
     match command {
         Command::Checkout(_) | Command::Release(_) => print::print(&checkout::summary(answer).0),
         Command::Reserve(command) => print::print(&reserve::summary(command, answer).unwrap_or_default()),
+        Command::Repair(_) => {
+            let warning =
+                "Drains wait, and no lost copy is rebuilt, even for a chunk that has only one copy left.";
+            print::print(&move_controls::summary("Repair", warning, answer))
+        }
+        Command::Rebalance(_) => {
+            let note = "Repair, drains and offloading are not affected.";
+            print::print(&move_controls::summary("Rebalancing", note, answer))
+        }
         Command::Apply(_) => print::print(&format!("{}\n", apply::summary(answer))),
         Command::Kek(_) => print::print(&format!("{}\n\n", encryption::kek_summary(answer))),
         Command::Upgrade(_) => print::print(&format!("{}\n", upgrade::summary(answer))),

@@ -40,6 +40,8 @@ const GROUPS: [(&str, &[&str]); 4] = [
     (
         "Work in the background",
         &[
+            "repair",
+            "rebalance",
             "erase_backlog",
             "release_queue",
             "outbox",

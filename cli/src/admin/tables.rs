@@ -202,6 +202,8 @@ pub(super) fn table(command: &Command, answer: &Value) -> Table {
         Command::Class(ClassCommand::Set(_)) => Table::facts(&classes::shown(answer)),
         Command::User(UserCommand::Create(_) | UserCommand::Policy { .. })
         | Command::Invite(_)
+        | Command::Repair(_)
+        | Command::Rebalance(_)
         | Command::Vendor(
             VendorCommand::Revoke { .. }
             | VendorCommand::Drain { .. }

@@ -22,7 +22,7 @@ pub(super) fn in_units(path: &str, value: &Value) -> Option<String> {
     let field = path.rsplit(['/', '.']).next()?;
     Some(match (field, field.rsplit('_').next()?) {
         ("created_ms", _) => UnixMs(number).iso8601(),
-        ("bytes_per_second", _) => format!("{}/s", in_words(number)),
+        ("bytes_per_second" | "limit_bytes_per_second", _) => format!("{}/s", in_words(number)),
         ("failure_rate", _) => format!("{:.0} %", value.as_f64()? * 100.0),
         (_, "us") => duration(number),
         (_, "ms") => duration(number.saturating_mul(1000)),

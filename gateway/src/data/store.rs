@@ -58,6 +58,7 @@ pub mod grants;
 pub mod identity;
 pub mod lifecycle;
 pub mod lock;
+mod move_controls;
 mod multipart;
 mod operators;
 pub mod outbox;

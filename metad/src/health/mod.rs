@@ -1,6 +1,8 @@
 //! The one evaluator of health. It runs on the leader, which alone knows both the FAT and what vendors and the other
 //! metadata nodes have reported lately. Each check is a file here and a line in [`Metad::evaluate_health`].
 
+mod paused;
+
 use crate::leader::leadership::Leadership;
 use crate::service::Metad;
 use std::cmp::Reverse;
@@ -32,6 +34,7 @@ impl Metad {
             vendors: &vendors,
         };
         let mut findings: Vec<Finding> = Vec::new();
+        paused::check(&inputs, &mut findings)?;
         findings.sort_by_key(|finding| Reverse((finding.severity, finding.unhealthy)));
         Ok(HealthReport {
             findings,

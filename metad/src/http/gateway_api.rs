@@ -293,6 +293,7 @@ fn is_an_operators(command: &Command) -> bool {
             | Command::SetClassBounds(_)
             | Command::DrainVendor { .. }
             | Command::MaintainVendor { .. }
+            | Command::ControlMoves { .. }
             | Command::NoteBackup { .. }
             | Command::EndQuarantine { .. }
     )

@@ -33,6 +33,8 @@ pub const QUARANTINE_ENDS: &[u8] = b"quarantine";
 pub const CHUNK_COUNTS: &[u8] = b"chunks";
 /// `Column::System`: the survey of all chunks that is going on.
 pub const SURVEY: &[u8] = b"survey";
+/// `Column::System`: the pause and the rate limit of repair and of rebalancing.
+pub const MOVE_CONTROLS: &[u8] = b"move-controls";
 /// `Column::System`: the wall clock as replicated.
 pub const WALL: &[u8] = b"wall";
 /// `Column::Blobs`: prefix of settled accounts.

@@ -51,6 +51,7 @@ pub mod invariants;
 pub mod invite;
 pub mod keys;
 pub mod member;
+pub mod move_controls;
 pub mod moves;
 pub mod names;
 pub mod past;

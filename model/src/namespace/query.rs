@@ -121,6 +121,7 @@ pub fn answer(rows: &impl Read, query: &Query) -> Result<Answer, StoreError> {
         Query::Outbox(asked) => Answer::Outbox(Box::new(outbox::answer(rows, asked)?)),
         Query::Reports(asked) => Answer::Reports(Box::new(reports::answer(rows, asked)?)),
         Query::Limits(asked) => Answer::Limits(Box::new(tenant_limits::answer(rows, asked)?)),
+        Query::MoveControls => Answer::MoveControls(fat::move_controls::get(rows)?),
         Query::Standings => Answer::Standings(fat::query::standings(rows)?),
         Query::Usage(buckets) => Answer::Usage(usage(rows, buckets)?),
         Query::UserObjects { user, after, limit } => {

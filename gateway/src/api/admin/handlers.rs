@@ -18,7 +18,10 @@ pub(super) mod targets;
 mod users;
 
 use super::error::{AdminError, Result};
-use super::{AdminApi, Call, JSON, audits, buckets, history, members, upgrade, upkeep, what_if, whole, why};
+use super::{
+    AdminApi, Call, JSON, audits, buckets, history, members, move_controls, upgrade, upkeep, what_if, whole,
+    why,
+};
 use crate::api::s3::io::answer_body::AnswerBody;
 use crate::cluster::metad_client::BackupBytes;
 use http::{HeaderValue, Response, StatusCode, header};
@@ -61,6 +64,8 @@ impl AdminApi {
             Route::Targets(route) => Box::pin(route.answer(call, &self.shared)).await,
             Route::Audits => json(&audits::list(call).await?),
             Route::Upkeep => json(&upkeep::upkeep(call).await?),
+            Route::MoveControl(kind) => json(&move_controls::show(call, kind).await?),
+            Route::ChangeMoveControl(kind) => json(&move_controls::change(call, kind).await?),
             Route::Settlement => json(&settlement::accounts(call).await?),
             Route::FatHistory => json(&history::history(call).await?),
             Route::FatWhatIf => json(&what_if::answer(call).await?),

@@ -13,6 +13,7 @@ mod findings;
 mod handlers;
 mod history;
 mod members;
+mod move_controls;
 mod past;
 mod rates;
 mod summary;

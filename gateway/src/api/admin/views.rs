@@ -1,6 +1,7 @@
 //! The admin API's JSON of the cluster, its vendors and their room, one struct per document.
 
 use super::handlers::targets::OutboxStatus;
+use super::move_controls::Control;
 use super::upkeep::Upkeep;
 use crate::api::reports::inventory::status::InventoryStatus;
 use crate::cluster::paths::PathView;
@@ -66,6 +67,8 @@ pub(super) struct Status {
     /// Absent without targets of notifications or replication.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) outbox: Option<OutboxStatus>,
+    pub(super) repair: Control,
+    pub(super) rebalance: Control,
     room: Room,
 }
 
@@ -86,6 +89,8 @@ impl Status {
             erase_backlog: reply.erase_backlog,
             release_queue: reply.release_backlog,
             inventories: None,
+            repair: Control::default(),
+            rebalance: Control::default(),
             lifecycle: None,
             outbox: None,
             room,

@@ -339,7 +339,7 @@ impl Store {
         self.operate(Command::RaiseFormat { to }, "raise format").await
     }
 
-    async fn operate(&self, command: Command, what: &'static str) -> Result<(), Error> {
+    pub(super) async fn operate(&self, command: Command, what: &'static str) -> Result<(), Error> {
         match self.engine.context.metad.operate(command).await? {
             Reply::Done => self.refresh().await,
             Reply::Refused(rejection) => Err(rejection.into()),

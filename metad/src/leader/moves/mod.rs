@@ -92,6 +92,11 @@ impl Inner {
         self.in_flight.len()
     }
 
+    /// The moves in flight.
+    pub(crate) fn in_flight(&self) -> impl Iterator<Item = &InFlight> {
+        self.in_flight.values()
+    }
+
     /// Copies on their way from and to `vendor`.
     pub(crate) fn of_vendor(&self, vendor: VendorId) -> (usize, usize) {
         let from = self.in_flight.values().filter(|it| it.source.1 == vendor).count();

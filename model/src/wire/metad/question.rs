@@ -2,6 +2,7 @@
 
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::command::UploadRef;
+use crate::fat::move_controls::{MOVE_CONTROLS_LEVEL, MoveControlsRow};
 use crate::fat::reservation::{RESERVATION_LEVEL, ReservationState};
 use crate::fat::rows::{
     CheckoutId, ChunkRow, ClassRow1, CopyPlace, LeaseRow, LeaseVendorRow, MoveNote, PastOf, RoomRow,
@@ -221,6 +222,8 @@ pub enum Query {
     Reports(ReportsQuery),
     /// About tenants' limits. Returns `Answer::Limits`. From format level 7 on.
     Limits(LimitsQuery),
+    /// Returns `Answer::MoveControls`. From format level 7 on.
+    MoveControls,
 }
 
 /// A bucket as gateways need to know it.
@@ -296,6 +299,7 @@ impl Query {
             | Self::Lifecycle(_)
             | Self::Outbox(_)
             | Self::Reports(_) => FEATURES_LEVEL,
+            Self::MoveControls => MOVE_CONTROLS_LEVEL,
             Self::BucketDocument { kind, .. } if kind.level() > 1 => kind.level(),
             _ => 0,
         }
@@ -555,6 +559,8 @@ pub enum Answer {
     Reports(Box<ReportsAnswer>),
     /// About tenants' limits.
     Limits(Box<LimitsAnswer>),
+    /// The pause and the rate limit of repair and of rebalancing.
+    MoveControls(MoveControlsRow),
 }
 
 /// What there is under a key, or under a version's name.

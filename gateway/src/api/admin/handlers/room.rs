@@ -28,6 +28,8 @@ pub(super) async fn status(call: &Call, s3: Option<String>) -> Result<Status> {
         tracing::debug!(error = error.message, "how copies do is not told");
     });
     let mut shown = Status::new(&status, room, upkeep.ok(), s3);
+    let controls = call.store.move_controls().await?;
+    (shown.repair, shown.rebalance) = (controls.repair.into(), controls.rebalance.into());
     shown.lifecycle = call.store.lifecycle_status().await?;
     shown.outbox = super::targets::status(call).await?;
     shown.inventories = InventoryStatus::of(&call.store).await?;

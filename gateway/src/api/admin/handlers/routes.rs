@@ -5,6 +5,7 @@ use crate::api::admin::error::{AdminError, Result};
 use crate::api::admin::members;
 use crate::api::admin::upkeep::Word;
 use http::{Method, StatusCode};
+use ullage_model::fat::move_controls::MoveKind;
 use ullage_model::ids::VendorId;
 
 /// A route of the API.
@@ -15,6 +16,8 @@ pub(in crate::api::admin) enum Route {
     RevokeVendor(VendorId),
     TellVendor(VendorId, Word),
     Upkeep,
+    MoveControl(MoveKind),
+    ChangeMoveControl(MoveKind),
     Audits,
     Targets(TargetRoute),
     Settlement,
@@ -81,6 +84,10 @@ pub const ROUTES: &[(&str, &str)] = &[
     ("POST", "/v1/vendors/{}/maintenance"),
     ("POST", "/v1/vendors/{}/remove"),
     ("GET", "/v1/upkeep"),
+    ("GET", "/v1/repair"),
+    ("PUT", "/v1/repair"),
+    ("GET", "/v1/rebalance"),
+    ("PUT", "/v1/rebalance"),
     ("GET", "/v1/audits"),
     ("GET", "/v1/targets"),
     ("PUT", "/v1/targets/{}"),
@@ -160,6 +167,10 @@ impl Route {
             Self::TellVendor(_, Word::Maintenance) => ("POST", "/v1/vendors/{}/maintenance"),
             Self::TellVendor(_, Word::Remove) => ("POST", "/v1/vendors/{}/remove"),
             Self::Upkeep => ("GET", "/v1/upkeep"),
+            Self::MoveControl(MoveKind::Repair) => ("GET", "/v1/repair"),
+            Self::ChangeMoveControl(MoveKind::Repair) => ("PUT", "/v1/repair"),
+            Self::MoveControl(MoveKind::Rebalance) => ("GET", "/v1/rebalance"),
+            Self::ChangeMoveControl(MoveKind::Rebalance) => ("PUT", "/v1/rebalance"),
             Self::Targets(route) => route.entry(),
             Self::Audits => ("GET", "/v1/audits"),
             Self::Settlement => ("GET", "/v1/settlement"),
@@ -241,6 +252,10 @@ pub(in crate::api::admin) fn route(
             None => return Err(no_route()),
         },
         ("upkeep", "") => Route::Upkeep,
+        ("repair", "") if method == Method::PUT => Route::ChangeMoveControl(MoveKind::Repair),
+        ("repair", "") => Route::MoveControl(MoveKind::Repair),
+        ("rebalance", "") if method == Method::PUT => Route::ChangeMoveControl(MoveKind::Rebalance),
+        ("rebalance", "") => Route::MoveControl(MoveKind::Rebalance),
         (family @ ("targets" | "replication"), of) => Route::Targets(TargetRoute::of(method, family, of)),
         ("audits", "") => Route::Audits,
         ("settlement", "") => Route::Settlement,

@@ -3,6 +3,7 @@
 
 mod balance;
 mod send;
+mod throttle;
 mod voluntary;
 
 use super::{Duty, Next, Turn};
@@ -11,16 +12,19 @@ use crate::leader::moves::{IN_FLIGHT_MAX, Inner};
 use send::{Sending, Way};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use throttle::Throttle;
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::command::{Command, Reply, SessionCommand};
 use ullage_model::fat::chunks::{self, UPKEEP_LEVEL};
+use ullage_model::fat::move_controls::{self, MoveControlsRow};
 use ullage_model::fat::moves::{self, Need, Obstacle, Vendors};
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{CopyPlace, Health, StoredChunk, VendorState};
-use ullage_model::ids::{CopyId, LeaseId, SessionId, VendorId};
+use ullage_model::ids::{LeaseId, SessionId, VendorId};
 use ullage_model::limits::{CHUNKS_PER_SURVEY, LEASE_MS, SESSION_MS};
 use ullage_model::rejection::Rejection;
 use ullage_model::store::Read;
+use ullage_model::units::stored_bytes;
 
 /// Chunks looked at in one go.
 const PAGE: usize = 256;
@@ -30,6 +34,9 @@ const LOOKED_AGAIN: Duration = Duration::from_secs(1);
 const PASSED_EVERY: Duration = Duration::from_secs(1);
 /// … and so many pages of each health are looked at then.
 const PAGES_PASSED: usize = 16;
+/// A walk over the queue that the rate limit holds up starts over after this long. It could last for days, and chunks
+/// that have become more urgent must not wait for its end.
+const THROTTLED_WALK: Duration = Duration::from_secs(10);
 /// The leader's session tells that it lives this often.
 const RENEWED: Duration = Duration::from_millis(SESSION_MS / 6);
 
@@ -61,6 +68,8 @@ struct Walk {
     finished: Vec<Health>,
     /// Why chunks wait that were passed.
     waiting: BTreeMap<String, u64>,
+    /// When the rate limit first held it up.
+    throttled: Option<Duration>,
 }
 
 /// Plans copies and keeps the session and the room that they need.
@@ -78,8 +87,12 @@ pub(super) struct Moves {
     looked: Option<Duration>,
     /// When nothing was under way and nothing to be done. Then the vendors' rows are not read at every turn.
     idle: Option<Duration>,
-    /// Where the walk over a full vendor's copies goes on.
-    balanced: Option<(VendorId, CopyId)>,
+    /// Where rebalancing continues among the copies of each vendor.
+    cursors: BTreeMap<VendorId, balance::Cursor>,
+    /// The operator's controls at the last turn.
+    controls: MoveControlsRow,
+    repair_throttle: Throttle,
+    rebalance_throttle: Throttle,
 }
 
 /// What is planned by: one moment of the table.
@@ -119,6 +132,7 @@ impl Duty for Moves {
             let view = vendors.get(vendor);
             view.is_some_and(|view| view.row.state == VendorState::Healthy)
         });
+        self.apply_controls(move_controls::get(&rows)?, &mut inner, now);
         let look = Look {
             turn,
             rows: &rows,
@@ -141,7 +155,7 @@ impl Duty for Moves {
                     None => None,
                 };
                 let Some((session, lease)) = unused else {
-                    self.idle = (idle && self.balanced.is_none()).then_some(now);
+                    self.idle = idle.then_some(now);
                     return Ok(Next::Rest);
                 };
                 let command = self.in_session(session, SessionCommand::ReturnLease { lease });
@@ -228,16 +242,36 @@ impl Moves {
         Some((self.in_session(session, renewal), Asked::Time(lease)))
     }
 
-    /// Sends copies on their way until a command is needed or enough is under way.
+    fn apply_controls(&mut self, controls: MoveControlsRow, inner: &mut Inner, now: Duration) {
+        if controls.repair != self.controls.repair {
+            // The reasons why chunks wait are out of date.
+            (self.walk, self.back_to, self.looked) = (Walk::default(), None, None);
+            inner.waiting.clear();
+        }
+        self.controls = controls;
+        self.repair_throttle.refill(controls.repair.limit, now);
+        self.rebalance_throttle.refill(controls.rebalance.limit, now);
+    }
+
+    /// Starts moves until a command is needed or enough are in flight. Every kind gets its turn, the most urgent first.
     fn plan(&mut self, look: &Look<'_, impl Read>, inner: &mut Inner) -> Result<Planned, Error> {
+        let mut planned = self.plan_repair(look, inner)?;
+        if matches!(planned, Planned::Enough) {
+            planned = self.plan_voluntary(look, inner)?;
+        }
+        if matches!(planned, Planned::Enough) {
+            planned = self.plan_balance(look, inner)?;
+        }
+        Ok(planned)
+    }
+
+    /// Starts the moves that chunks in the queue need.
+    fn plan_repair(&mut self, look: &Look<'_, impl Read>, inner: &mut Inner) -> Result<Planned, Error> {
         if self
             .looked
             .is_some_and(|looked| look.now.saturating_sub(looked) < LOOKED_AGAIN)
         {
-            return match self.plan_voluntary(look, inner)? {
-                Planned::Enough => self.plan_balance(look, inner),
-                planned => Ok(planned),
-            };
+            return Ok(Planned::Enough);
         }
         self.looked = None;
         // What is lost waits for a copy to come back.
@@ -257,7 +291,8 @@ impl Moves {
                 continue;
             };
             let mut tended = Vec::new();
-            let mut busy = false;
+            let (mut busy, mut throttled) = (false, false);
+            let waiting_before = self.walk.waiting.clone();
             for (place, _) in page {
                 let Some(chunk) = chunks::get(look.rows, place)?.filter(|_| !inner.is_moving(place)) else {
                     continue;
@@ -265,6 +300,13 @@ impl Moves {
                 match moves::need(look.rows, look.vendors, &chunk)? {
                     Need::Nothing => {}
                     Need::Tending => tended.push(place),
+                    Need::Giving { .. } | Need::Copy { .. } if self.controls.repair.paused => {
+                        self.waits("repair is paused")
+                    }
+                    Need::Copy { .. } if !self.repair_throttle.allows() => {
+                        throttled = true;
+                        break;
+                    }
                     Need::Giving { copy, vendor } => {
                         let command = Command::DropCopy { place, copy, vendor };
                         self.walk.after.insert(health, place);
@@ -295,6 +337,10 @@ impl Moves {
                 tended.truncate(CHUNKS_PER_SURVEY);
                 let command = Box::new(Command::TendChunks(tended));
                 return Ok(Planned::Command(command, Asked::Other));
+            }
+            if throttled {
+                self.wait_for_allowance(inner, waiting_before, look.now);
+                return Ok(Planned::Enough);
             }
             if busy && self.back_to.is_none() {
                 if look.now.saturating_sub(self.passed) < PASSED_EVERY {
@@ -330,13 +376,25 @@ impl Moves {
         way: Way,
     ) -> Result<Result<bool, (Box<Command>, Asked)>, Error> {
         match self.send(look, inner, chunk, way)? {
-            Sending::Begun => {}
+            Sending::Begun => self
+                .repair_throttle
+                .charge(stored_bytes(chunk.1.row.plaintext_bytes)),
             Sending::Busy => return Ok(Ok(true)),
             Sending::NoRoom => self.waits(&Obstacle::NoRoom(Vec::new()).to_string()),
             Sending::Failed => self.waits("their vendors could not send them a moment ago"),
             Sending::Needs(command, asked) => return Ok(Err((command, asked))),
         }
         Ok(Ok(false))
+    }
+
+    /// The rate limit holds up the walk at a page that will be read again. `waiting` is the count before that page.
+    fn wait_for_allowance(&mut self, inner: &mut Inner, waiting: BTreeMap<String, u64>, now: Duration) {
+        let counted = std::mem::replace(&mut self.walk.waiting, waiting);
+        self.go_back(now);
+        if now.saturating_sub(*self.walk.throttled.get_or_insert(now)) >= THROTTLED_WALK {
+            inner.waiting = counted;
+            self.walk = Walk::default();
+        }
     }
 
     /// Goes back to the first chunk whose vendors were busy, if any was passed.
