@@ -211,6 +211,11 @@ pub enum ReservationProblem {
     /// All that it kept has been used.
     #[error("is used up: make a new one, or name none")]
     UsedUp,
+    /// It is not used up, but no vendors can hold the rest. From format level 7 on.
+    #[error(
+        "is short of space: a vendor that held part of it is offline or full, and no other vendor has free space. Retry later, or have the operator add capacity"
+    )]
+    Short,
 }
 
 impl ReservationProblem {

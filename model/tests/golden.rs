@@ -28,6 +28,8 @@ mod lifecycle;
 mod lock;
 #[path = "golden/messages.rs"]
 mod messages;
+#[path = "golden/move_controls.rs"]
+mod move_controls;
 #[path = "golden/namespace.rs"]
 mod namespace;
 #[path = "golden/outbox.rs"]

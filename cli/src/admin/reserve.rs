@@ -115,7 +115,7 @@ pub(super) fn summary(command: &ReserveCommand, answer: &Value) -> Option<String
     ));
     if answer["short"].as_u64().unwrap_or(0) > 0 {
         words.push_str(&format!(
-            "\nIt is short by {}: a vendor is gone, and no other has room for it. More vendors, or deletes, help.",
+            "\nIt is short by {}: a vendor is offline, leaving or full, and no other has free space. Add capacity or delete objects.",
             bytes("short")
         ));
     }

@@ -153,7 +153,7 @@ impl Metad {
             };
             if !self.may_come_back(leadership, &mut recalled, recallable).await? {
                 return Err(match asked.reserved {
-                    Some((id, _)) => self.none_of_reserved(leadership, asked.room, id, &shortage),
+                    Some((id, _)) => self.none_of_reserved(leadership, asked.room, id, &shortage)?,
                     None => self.none_made(&shortage),
                 });
             }

@@ -14,9 +14,12 @@ use ullage_model::ids::{LeaseId, ReservationId, UserId, VendorId};
 use ullage_model::rejection::{Rejection, ReservationProblem};
 use ullage_model::session;
 use ullage_model::step::Stop;
-use ullage_model::store::Read;
+use ullage_model::store::{Read, StoreError};
 use ullage_model::units;
 use ullage_model::wire::metad::{AllocateRequest, MetadError, ReserveRequest, SubmitReply};
+
+/// The format level from which gateways know [`ReservationProblem::Short`].
+const SHORT_LEVEL: u32 = 7;
 
 impl Metad {
     /// Keeps room for a user. A sequence that was decided before answers the same reservation again.
@@ -116,14 +119,8 @@ impl Metad {
         let Some(row) = query::reservation(&rows, id).map_err(unavailable)? else {
             return Ok(Vec::new());
         };
-        let Some(class) = reservation::effective_class(&rows, &row).map_err(unavailable)? else {
-            return Ok(Vec::new());
-        };
-        let state: ReservationState = reservation::state(&rows, &row).map_err(unavailable)?;
-        let all = state.kept_rooms(&rows, &class).map_err(unavailable)?;
-        let load = kept(leadership);
-        let helps = choose_reserved_rows(&rows, &class, &all, &choice(request), &load);
-        if helps.map_err(unavailable)?.is_err() {
+        let state = reservation::state(&rows, &row).map_err(unavailable)?;
+        if !suffices_with_leases(&rows, leadership, request, &state).map_err(unavailable)? {
             return Ok(Vec::new());
         }
         let recallable = query::recallable_leases(&rows).map_err(unavailable)?;
@@ -133,25 +130,54 @@ impl Metad {
             .collect())
     }
 
-    /// Why no provisional FAT was made of a reservation: what is leased of it may come back, vendors may; else it is used up.
+    /// Why no provisional FAT was made of a reservation. It is used up only if nothing of it is leased or missing.
     pub(super) fn none_of_reserved(
         &self,
         leadership: &Leadership,
         request: &AllocateRequest,
         id: ReservationId,
         shortage: &Shortage,
-    ) -> MetadError {
-        if shortage.is_of_absence() {
-            return MetadError::VendorsAway(format!("{id}: {shortage}"));
-        }
-        match self.leases_of_reserved(leadership, request, id) {
-            Ok(leases) if leases.is_empty() => MetadError::Refused(ReservationProblem::UsedUp.of(id)),
-            Ok(_) => MetadError::Unavailable(format!(
+    ) -> Result<MetadError, MetadError> {
+        let is_recallable = !self.leases_of_reserved(leadership, request, id)?.is_empty();
+        let state = self.stale();
+        let rows = state.snapshot();
+        let Some(row) = query::reservation(&rows, id).map_err(unavailable)? else {
+            return Ok(MetadError::Refused(ReservationProblem::Unknown.of(id)));
+        };
+        let state = reservation::state(&rows, &row).map_err(unavailable)?;
+        // Leases that are closing cannot be recalled, but their space returns too.
+        let returns = state.left_bytes > 0
+            && suffices_with_leases(&rows, leadership, request, &state).map_err(unavailable)?;
+        let level = query::cluster(&rows)
+            .map_err(unavailable)?
+            .map_or(0, |row| row.format_level);
+        let is_short = state.short_bytes > 0;
+        Ok(if is_recallable || returns {
+            MetadError::Unavailable(format!(
                 "gateways hold what is left of {id}: it comes back when they have stored what is on its way, or their leases end"
-            )),
-            Err(error) => error,
-        }
+            ))
+        } else if is_short && level >= SHORT_LEVEL {
+            MetadError::Refused(ReservationProblem::Short.of(id))
+        } else if is_short || (shortage.is_of_absence() && state.left_bytes > 0) {
+            MetadError::VendorsAway(format!("{id}: {shortage}"))
+        } else {
+            MetadError::Refused(ReservationProblem::UsedUp.of(id))
+        })
     }
+}
+
+/// Whether `request` could be served from a reservation if all its leases were returned.
+fn suffices_with_leases(
+    rows: &impl Read,
+    leadership: &Leadership,
+    request: &AllocateRequest,
+    state: &ReservationState,
+) -> Result<bool, StoreError> {
+    let Some(class) = reservation::effective_class(rows, &state.row)? else {
+        return Ok(false);
+    };
+    let all = state.kept_rooms(rows, &class)?;
+    Ok(choose_reserved_rows(rows, &class, &all, &choice(request), &kept(leadership))?.is_ok())
 }
 
 /// Chooses who keeps the room of a new reservation; `unlocked`, as if nothing were leased but what is reserved. With its class, and

@@ -120,13 +120,14 @@ impl Plan {
     }
 
     /// The same outside of the reservation, if the body may leave it for this `error`: it has ended, or is another user's. One that is
-    /// only used up it may not leave: its owner is to know.
+    /// only used up or short it may not leave: its owner is to know.
     #[must_use]
     pub fn elsewhere(&self, error: &Error) -> Option<Self> {
         let Error::Rejected(Rejection::Reservation { problem, .. }) = error else {
             return None;
         };
-        (self.may_leave && *problem != ReservationProblem::UsedUp).then(|| Self {
+        let must_stay = matches!(problem, ReservationProblem::UsedUp | ReservationProblem::Short);
+        (self.may_leave && !must_stay).then(|| Self {
             rooms: Arc::clone(&self.session.rooms),
             may_leave: false,
             ..self.clone()

@@ -18,6 +18,7 @@ use futures::stream::{BoxStream, SelectAll};
 use std::time::Duration;
 use ullage_model::fat::rows::{ChunkNote, Selection, VendorState};
 use ullage_model::ids::{ChunkId, CopyId, Digest, VendorId};
+use ullage_model::rejection::{Rejection, ReservationProblem};
 use ullage_model::wire::chunk::{ChunkHeader, ChunkRefusal, Hop, HopReport, SignedReceipts};
 
 /// Stores all copies of `chunk`.
@@ -439,9 +440,14 @@ impl<'a> Sending<'a> {
             return Ok(());
         }
         match self.send_further(missing).await {
-            Err(Error::NotStored(_) | Error::VendorsAway(_))
-                if there >= self.plan.class.least as usize && self.others_are_away() =>
-            {
+            Err(
+                Error::NotStored(_)
+                | Error::VendorsAway(_)
+                | Error::Rejected(Rejection::Reservation {
+                    problem: ReservationProblem::Short,
+                    ..
+                }),
+            ) if there >= self.plan.class.least as usize && self.others_are_away() => {
                 // As many as the class needs at least. The others follow when vendors are there that can take them.
                 tracing::debug!(chunk = %self.id, copies = there, fault = self.last_fault, "a chunk is stored short");
                 self.copies = there;

@@ -15,6 +15,7 @@ mod releases;
 mod reservations;
 mod sessions;
 mod survey;
+mod unbacked;
 mod vendors;
 
 use super::leadership::Leadership;

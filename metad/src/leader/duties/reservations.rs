@@ -1,5 +1,6 @@
 //! Reservations: room that a vendor keeps no more is kept elsewhere, and leases of those that ended are asked back.
 
+use super::unbacked::Unbacked;
 use super::{Duty, Next, Turn};
 use crate::error::Error;
 use std::collections::BTreeSet;
@@ -23,6 +24,7 @@ pub(super) struct Reservations {
     looked_at: Option<Duration>,
     /// Those that lacked room at the last look, so that it is said once.
     short: BTreeSet<ReservationId>,
+    unbacked: Unbacked,
 }
 
 impl Duty for Reservations {
@@ -38,6 +40,7 @@ impl Duty for Reservations {
             let all = query::reservations(&rows)?;
             self.round = all.into_iter().map(|row| row.reservation).collect();
             self.short.retain(|id| self.round.contains(id));
+            self.unbacked.retain(&self.round);
         }
         let Some(id) = self.round.pop() else {
             return Ok(Next::Rest);
@@ -94,7 +97,11 @@ impl Reservations {
         row: &ReservationRow,
     ) -> Result<Option<Command>, Error> {
         let id = row.reservation;
-        let missing = reservation::state(rows, row)?.short_bytes;
+        let state = reservation::state(rows, row)?;
+        if let Some(command) = self.unbacked.withdraw(turn, rows, &state)? {
+            return Ok(Some(command));
+        }
+        let missing = state.short_bytes;
         if missing == 0 {
             self.short.remove(&id);
             return Ok(None);

@@ -219,8 +219,8 @@ pub fn effective_class(rows: &impl Read, row: &ReservationRow) -> Result<Option<
     Ok(class.map(|class| bounded(class, row.max_price)))
 }
 
-/// How much of `room` can be counted on: nothing at a vendor that is dead and has announced no maintenance, is shut out or being
-/// emptied, costs too much by now, or whose devices the class does not allow any more; and not what its devices do not have any
+/// How much of `room` can be counted on: nothing at a vendor that is stale, dead, revoked, in maintenance or being
+/// drained, costs too much by now, or whose devices the class does not allow any more; and not what its devices do not have any
 /// more.
 ///
 /// # Errors
@@ -230,15 +230,12 @@ pub fn is_kept_at(rows: &impl Read, class: &ClassRow, room: &ReservedRoom) -> Re
         return Ok(0);
     };
     let plan = query::vendor_plan(rows, room.vendor)?;
-    let is_there = match vendor.state {
-        VendorState::Healthy | VendorState::Stale => true,
-        VendorState::Dead => plan.in_maintenance(query::cluster_time(rows)?),
-        VendorState::Revoked => false,
-    };
+    // The same condition under which space is leased: what cannot be leased must not be counted.
+    let takes_copies = vendor.state == VendorState::Healthy && plan.takes_copies(query::cluster_time(rows)?);
     let is_allowed = placement::check_terms(class, &vendor)
         .and_then(|()| placement::check_devices(class, &vendor, &room.device_class))
         .is_ok();
-    if !is_there || plan.drain.is_some() || !is_allowed {
+    if !takes_copies || !is_allowed {
         return Ok(0);
     }
     Ok(room

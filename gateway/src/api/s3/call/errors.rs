@@ -159,6 +159,7 @@ fn of_rejection(rejection: &Rejection) -> S3Error {
                 ReservationProblem::OfClass(_) => ErrorCode::InvalidStorageClass,
                 ReservationProblem::Expired | ReservationProblem::Returned => ErrorCode::ReservationEnded,
                 ReservationProblem::UsedUp => ErrorCode::ReservationUsedUp,
+                ReservationProblem::Short => ErrorCode::ServiceUnavailable,
             };
             S3Error::new(code, format!("{reservation} {problem}."))
                 .with("Reservation", reservation.to_string())

@@ -1,0 +1,93 @@
+//! Reserved space that exists only on paper: the disk's owner has filled the file system, a device has failed, or the
+//! vendor is unreachable.
+//!
+//! Only the leader knows this, from heartbeats, but any node lists reservations from the FAT. So the leader releases such
+//! space in the FAT. The reservation is then short, and is topped up like any other: elsewhere, or at the same vendor when
+//! its space returns.
+
+use super::Turn;
+use crate::error::Error;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use ullage_model::command::Command;
+use ullage_model::fat::reservation::ReservationState;
+use ullage_model::fat::rows::{LeaseState, ReservedRoom, VendorState};
+use ullage_model::fat::{fits, query};
+use ullage_model::ids::{ReservationId, VendorId};
+use ullage_model::store::Read;
+
+/// How long space must be missing before it is released. Others may take released space, so one odd heartbeat must not do it.
+const GRACE: Duration = Duration::from_secs(3);
+
+/// Since when each reservation has counted on missing space at a vendor.
+#[derive(Debug, Default)]
+pub(super) struct Unbacked(BTreeMap<ReservationId, BTreeMap<VendorId, Duration>>);
+
+impl Unbacked {
+    /// Forgets reservations that no longer exist.
+    pub(super) fn retain(&mut self, existing: &[ReservationId]) {
+        self.0.retain(|id, _| existing.contains(id));
+    }
+
+    /// The next command that withdraws a reservation from missing space, if one is due.
+    pub(super) fn withdraw(
+        &mut self,
+        turn: &Turn<'_>,
+        rows: &impl Read,
+        state: &ReservationState,
+    ) -> Result<Option<Command>, Error> {
+        let (row, now) = (&state.row, turn.metad.clock().now());
+        let before = self.0.remove(&row.reservation).unwrap_or_default();
+        let mut is_overdue = |vendor| {
+            let since = before.get(&vendor).copied().unwrap_or(now);
+            self.0.entry(row.reservation).or_default().insert(vendor, since);
+            now.saturating_sub(since) >= GRACE
+        };
+        let (mut less, mut useless) = (Vec::new(), Vec::new());
+        for room in &row.rooms {
+            let Some(free) = reported_free(turn, rows, room)? else {
+                continue;
+            };
+            // Leases are left out: what has been written under them is missing from `free` already.
+            let reserved = query::room(rows, room.vendor, &room.device_class)?.map_or(0, |it| it.reserved);
+            if reserved > free && is_overdue(room.vendor) {
+                less.push((room.vendor, room.bytes.min(reserved - free)));
+            }
+        }
+        let chunk = query::class(rows, &row.class)?.map_or(0, |class| fits::chunk_room(&class));
+        for room in state.leased.iter().filter(|room| room.bytes >= chunk) {
+            if reported_free(turn, rows, room)?.is_some_and(|free| free < chunk) && is_overdue(room.vendor) {
+                useless.push(room.vendor);
+            }
+        }
+        if !less.is_empty() {
+            tracing::warn!(reservation = %row.reservation, ?less, "releasing reserved space that vendors no longer have");
+            return Ok(Some(Command::PlaceReserved {
+                reservation: row.reservation,
+                less,
+                more: Vec::new(),
+            }));
+        }
+        // What a gateway returns of a recalled lease goes back to the reservation, and is released in a later round.
+        for &lease in row.leases.iter().filter(|_| !useless.is_empty()) {
+            let is_open =
+                query::lease(rows, lease)?.is_some_and(|it| it.state == LeaseState::Open && !it.recalled);
+            if is_open
+                && query::lease_rows(rows, lease)?
+                    .iter()
+                    .any(|(vendor, _)| useless.contains(vendor))
+            {
+                return Ok(Some(Command::RecallLease { lease }));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// The free bytes below `room`; `None` without a current report. The FAT itself shows that a vendor is offline.
+fn reported_free(turn: &Turn<'_>, rows: &impl Read, room: &ReservedRoom) -> Result<Option<u64>, Error> {
+    let is_online = query::vendor(rows, room.vendor)?.is_some_and(|row| row.state == VendorState::Healthy);
+    let reported = turn.leadership.load_of(room.vendor).reported_free;
+    let free = reported.get(&room.device_class).copied().unwrap_or(0);
+    Ok((is_online && !reported.is_empty()).then_some(free))
+}
