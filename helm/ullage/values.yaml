@@ -218,7 +218,9 @@ vendor:
     annotations: {}
     # -- What storage classes of the store know its disks as
     deviceClass: ssd
-  # -- Directories of the nodes, for a DaemonSet: `{path: /mnt/disk1, capacity: 500GiB, class: hdd}`. The first keeps the vendor's identity
+    # -- Space that stays free on the volume, as a size or a percentage; empty: 5%, at most 10GiB
+    keepFree: ""
+  # -- Directories of the nodes, for a DaemonSet: `{path: /mnt/disk1, capacity: 500GiB, keepFree: 10%, class: hdd}`. The first keeps the vendor's identity
   hostPaths: []
   # -- Zone of all vendors; empty: that of the node, from the Pod's label (Kubernetes 1.35)
   zone: ""

@@ -7,6 +7,7 @@ pub mod codec;
 pub mod command;
 pub mod decide;
 pub mod digest_tree;
+pub mod fair_share;
 pub mod fat;
 pub mod health;
 pub mod ids;

@@ -169,6 +169,9 @@ impl Compactor {
                 }
             }
             self.compact(memory, victim, urgent).await?;
+            // Punching holes frees space at once, so it does not wait for the remaining segments.
+            let dead = std::mem::take(&mut lock(&self.work).dead);
+            self.device.release(&dead)?;
         }
         Ok(())
     }
@@ -187,7 +190,10 @@ impl Compactor {
         let allocated: u64 = segments.iter().map(|info| info.allocated).sum();
         let space = self.device.space();
         let in_hand = 2 * self.device.segment_bytes();
-        allocated + in_hand > space.capacity || space.file_system_free < in_hand || space.fault.is_some()
+        allocated + in_hand > space.capacity
+            || space.file_system_free.saturating_sub(space.owner.keep_free) < in_hand
+            || space.owner.offloading
+            || space.fault.is_some()
     }
 
     fn victim(&self, memory: &mut Memory, segments: &[SegmentInfo], urgent: bool) -> Option<u64> {

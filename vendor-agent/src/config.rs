@@ -1,6 +1,7 @@
 //! The agent's settings, as an operator writes them. Reading files, environment and flags is the command
 //! line's.
 
+use crate::device::KeepFree;
 use crate::error::AgentError;
 use crate::opening::check_config;
 use serde::Deserialize;
@@ -101,6 +102,9 @@ pub struct DeviceConfig {
     /// Bytes that its segments may occupy; what the file system has, if 0.
     #[serde(default, deserialize_with = "units::bytes")]
     pub capacity: u64,
+    /// What it leaves free on its file system for other files.
+    #[serde(default)]
+    pub keep_free: KeepFree,
     /// Device class, e.g. `hdd`, `ssd`.
     #[serde(default = "default_class")]
     pub class: String,

@@ -17,6 +17,7 @@ use std::sync::{Arc, Weak};
 use tokio::sync::Notify;
 use ullage_model::ids::DeviceId;
 use ullage_model::wire::agent::{DeviceReport, DeviceState};
+use ullage_model::wire::disks::DiskReport;
 
 /// A device with its workers, from when it came until it goes or the settings for it change.
 struct Slot {
@@ -443,6 +444,21 @@ impl Devices {
                 }
             })
             .collect()
+    }
+
+    /// The file systems below the devices, as of the last probe.
+    pub(crate) fn disks(&self) -> DiskReport {
+        let spaces = lock(&self.spaces).clone();
+        let disk = |slot: &Arc<Slot>| {
+            let space = spaces
+                .get(&slot.id)
+                .filter(|it| !matches!(it.fault, Some(Fault::Gone(_))))?;
+            let figures = self.figures(slot.opened.as_ref()?, space, spaces.values());
+            Some(figures.disk(slot.id, space))
+        };
+        DiskReport {
+            devices: self.slots().iter().filter_map(disk).collect(),
+        }
     }
 
     /// Notes at once that a device failed, so that nothing else is sent to it.

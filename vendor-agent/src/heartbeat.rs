@@ -291,7 +291,7 @@ impl Agent {
                 quarantined,
                 life: Some(self.life()),
                 audits: Some(self.audits.answers()),
-                disks: Default::default(),
+                disks: self.devices.disks(),
                 scrubs: Default::default(),
             },
         )

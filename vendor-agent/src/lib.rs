@@ -46,6 +46,7 @@ mod workers;
 pub use agent::{Agent, LocalCopy, LocalPiece};
 pub use compare::Compared;
 pub use config::{Config, DeviceConfig};
+pub use device::KeepFree;
 pub use device::data_dir::{DataDir, DeviceMarker};
 pub use device::files::hex_of;
 pub use device::key_copy::Identity;

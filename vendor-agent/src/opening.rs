@@ -132,12 +132,10 @@ fn open_directory(
     marker: DeviceMarker,
     is_new: bool,
 ) -> Result<DirectoryDevice, AgentError> {
-    DirectoryDevice::open(DirectoryOptions::new(
-        config.path.clone(),
-        marker,
-        is_new,
-        config.capacity,
-    ))
+    DirectoryDevice::open(DirectoryOptions {
+        keep_free: config.keep_free,
+        ..DirectoryOptions::new(config.path.clone(), marker, is_new, config.capacity)
+    })
 }
 
 /// What the marker of this vendor's device `id` says.

@@ -14,6 +14,8 @@ use ullage_model::wire::upkeep::{Relief, Strain};
 
 /// How often the devices are looked at.
 const PERIOD: Duration = Duration::from_secs(2);
+/// The same while a device is below `keep_free`, so that every heartbeat names new copies.
+const PERIOD_OFFLOADING: Duration = Duration::from_millis(250);
 /// Copies listed at once while those of a device are looked for, and pages looked at in one go.
 const PAGE: usize = 256;
 const PAGES: usize = 16;
@@ -47,12 +49,25 @@ impl Agent {
     pub(crate) async fn ask_for_relief_forever(self: &Arc<Self>) {
         let mut after = None;
         let mut crowded = 0;
+        let mut offloading: Vec<DeviceId> = Vec::new();
         loop {
-            sleep(PERIOD).await;
+            sleep(if offloading.is_empty() {
+                PERIOD
+            } else {
+                PERIOD_OFFLOADING
+            })
+            .await;
             let agent = Arc::clone(self);
-            let Ok(devices) = self.workers.blocking(move || agent.devices.reports()).await else {
+            let probe = move || (agent.devices.reports(), agent.devices.disks());
+            let Ok((devices, disks)) = self.workers.blocking(probe).await else {
                 return;
             };
+            let below = disks.devices.iter().filter(|disk| disk.offloading);
+            offloading = below
+                .map(|disk| disk.device)
+                .filter(|id| self.fat.live_bytes(*id) > 0)
+                .collect();
+            self.sending.set_urgent(!offloading.is_empty());
             let is_crowded =
                 self.intake.in_use() * 100 >= self.config.intake_memory.saturating_mul(QUEUE_PERCENT);
             crowded = if is_crowded { crowded + 1 } else { 0 };
@@ -63,9 +78,13 @@ impl Agent {
                 }
                 suffers => suffers,
             };
+            let suffers = match offloading.is_empty() {
+                true => suffers.map(|(why, device)| (why, vec![device])),
+                false => Some((Strain::Full, offloading.clone())),
+            };
             let relief = match suffers {
                 None => None,
-                Some((why, device)) => match self.copies_on(device, &mut after).await {
+                Some((why, devices)) => match self.copies_on(&devices, &mut after).await {
                     Ok(copies) if copies.is_empty() => None,
                     Ok(copies) => Some(Relief { why, copies }),
                     Err(error) => {
@@ -78,10 +97,10 @@ impl Agent {
         }
     }
 
-    /// Some copies on `device` that the FAT names for good, from behind `after` on.
+    /// Some copies on `devices` that the FAT names for good, from behind `after` on.
     async fn copies_on(
         self: &Arc<Self>,
-        device: DeviceId,
+        devices: &[DeviceId],
         after: &mut Option<CopyId>,
     ) -> Result<Vec<CopyId>, crate::error::AgentError> {
         let mut found = Vec::new();
@@ -92,14 +111,21 @@ impl Agent {
             let lies_there = |entry: &&CopyEntry| {
                 entry.erased.is_empty()
                     && self.leases.is_closed(entry.copy.lease)
-                    && entry.pieces.iter().any(|(_, piece)| piece.device == device)
+                    && entry
+                        .pieces
+                        .iter()
+                        .any(|(_, piece)| devices.contains(&piece.device))
             };
             found.extend(page.iter().filter(lies_there).map(|entry| entry.copy));
             if found.len() >= RELIEF_COPIES || after.is_none() {
                 break;
             }
         }
-        found.truncate(RELIEF_COPIES);
+        if found.len() > RELIEF_COPIES {
+            // The next request goes on from here, so that copies that cannot move hold up no others.
+            found.truncate(RELIEF_COPIES);
+            *after = found.last().copied();
+        }
         Ok(found)
     }
 }

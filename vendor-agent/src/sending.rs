@@ -38,6 +38,8 @@ pub(crate) struct Sending {
     inner: Shared<Inner>,
     work: Notify,
     clients: Shared<Option<Instant>>,
+    /// A device is below `keep_free`, so sending does not yield to clients.
+    urgent: Shared<bool>,
 }
 
 #[derive(Default)]
@@ -83,8 +85,13 @@ impl Sending {
         *lock(&self.clients) = Some(Instant::now());
     }
 
+    /// Sets whether copies must leave at full speed.
+    pub(crate) fn set_urgent(&self, urgent: bool) {
+        *lock(&self.urgent) = urgent;
+    }
+
     fn clients_are_here(&self) -> bool {
-        lock(&self.clients).is_some_and(|last| last.elapsed() < CLIENTS_STAY)
+        !*lock(&self.urgent) && lock(&self.clients).is_some_and(|last| last.elapsed() < CLIENTS_STAY)
     }
 
     fn next(&self) -> Option<SendOrder> {

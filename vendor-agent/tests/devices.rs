@@ -227,6 +227,7 @@ async fn settings_read_again_bring_devices_and_take_them_away() {
     let device = |name: &str, class: &str| DeviceConfig {
         path: home.path().join(name),
         capacity: CAPACITY,
+        keep_free: ullage_vendor_agent::KeepFree::Bytes(0),
         class: class.to_owned(),
     };
     let (first, second, third) = (

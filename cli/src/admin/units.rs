@@ -6,8 +6,21 @@ use ullage_model::units::in_words;
 
 /// Fields that count bytes though their names do not end in `_bytes`.
 const SIZES: &[&str] = &[
-    "bytes", "capacity", "erasing", "free", "leased", "left", "length", "locked", "offset", "reserved",
-    "settled", "short", "used",
+    "bytes",
+    "capacity",
+    "erasing",
+    "file_system_free",
+    "free",
+    "keep_free",
+    "leased",
+    "left",
+    "length",
+    "locked",
+    "offset",
+    "reserved",
+    "settled",
+    "short",
+    "used",
 ];
 
 /// The number in the field at `path` (`/room/free`, `room.free`) with its unit; `None` if it has none.

@@ -14,7 +14,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use ullage_model::units::{parse_bytes, parse_seconds};
 use ullage_transport::network::TokioNetwork;
-use ullage_vendor_agent::{AgentError, Config, DeviceConfig, Randomness, RunEnvironment};
+use ullage_vendor_agent::{AgentError, Config, DeviceConfig, KeepFree, Randomness, RunEnvironment};
 
 /// Options of `ullage vendor-agent`: its settings, all of them optional here so that they can be laid over the
 /// file's.
@@ -67,9 +67,9 @@ pub struct Options {
     /// Price, in millionths of a unit of money per GiB and month.
     #[arg(long, value_name = "PRICE", env = "ULLAGE_PRICE")]
     price: Option<u64>,
-    /// A device: PATH[,capacity=SIZE][,class=NAME]. May be given several times (in the environment: separated by
-    /// ;) and then stands for all devices of the file. Capacity is what the file system has, class is ssd, unless
-    /// said.
+    /// A device: PATH[,capacity=SIZE][,keep_free=SIZE|PERCENT][,class=NAME]. May be given several times (in the
+    /// environment: separated by ;) and then replaces all devices of the file. By default a device may use its whole
+    /// file system except 5% (at most 10GiB), and its class is ssd.
     #[arg(long, value_name = "DEVICE", env = "ULLAGE_DEVICE", value_delimiter = ';')]
     device: Option<Vec<DeviceFlag>>,
     /// Memory for chunks being received or written; beyond it, chunks are refused as too many.
@@ -104,6 +104,7 @@ pub struct Options {
 struct DeviceFlag {
     path: PathBuf,
     capacity: Option<u64>,
+    keep_free: Option<String>,
     class: Option<String>,
 }
 
@@ -116,13 +117,22 @@ impl FromStr for DeviceFlag {
         let mut device = Self {
             path: path.ok_or("a device needs a path")?.into(),
             capacity: None,
+            keep_free: None,
             class: None,
         };
         for part in parts {
             match part.trim().split_once('=') {
                 Some(("capacity", bytes)) => device.capacity = Some(parse_bytes(bytes)?),
+                Some(("keep_free", amount)) => {
+                    amount.parse::<KeepFree>()?;
+                    device.keep_free = Some(amount.to_owned());
+                }
                 Some(("class", name)) if !name.is_empty() => device.class = Some(name.to_owned()),
-                _ => return Err(format!("{part:?} is neither capacity=SIZE nor class=NAME")),
+                _ => {
+                    return Err(format!(
+                        "{part:?} is none of capacity=SIZE, keep_free=SIZE|PERCENT and class=NAME"
+                    ));
+                }
             }
         }
         Ok(device)
@@ -229,7 +239,12 @@ mod tests {
         let line = ["ullage", "--config", &file];
         let settings = Line::parse_from(line).options.settings()?;
         assert_eq!(settings.device[0].path, PathBuf::from("/p"));
-        let flags = ["--device", "/q,capacity=2000000000,class=hdd", "--device", "/r"];
+        let flags = [
+            "--device",
+            "/q,capacity=2000000000,keep_free=10%,class=hdd",
+            "--device",
+            "/r",
+        ];
         let settings = Line::parse_from([&line[..], &flags].concat())
             .options
             .settings()?;
@@ -238,6 +253,10 @@ mod tests {
         };
         assert_eq!((q.capacity, q.class.as_str()), (2_000_000_000, "hdd"));
         assert_eq!((r.capacity, r.class.as_str()), (0, "ssd"));
+        assert_eq!(
+            (q.keep_free, r.keep_free),
+            (super::KeepFree::Share(100_000), super::KeepFree::Default)
+        );
         Ok(())
     }
 

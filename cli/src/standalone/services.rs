@@ -87,7 +87,7 @@ impl Services {
         let mut tasks = JoinSet::new();
         let stop_agents = watch::Sender::new(false);
         let agents = DirectAgents::default();
-        let opened = open_agents(layout, &metad, &agents, &memory, &registry).await?;
+        let opened = open_agents(settings, layout, &metad, &agents, &memory, &registry).await?;
         agents.set(opened);
         for agent in agents.all().iter() {
             let (running, stop) = (Arc::clone(agent), stop_agents.subscribe());
@@ -240,6 +240,7 @@ async fn start_metad(
 }
 
 async fn open_agents(
+    settings: &Settings,
     layout: &Layout,
     metad: &Arc<Metad>,
     peers: &DirectAgents,
@@ -260,7 +261,7 @@ async fn open_agents(
             devices: None,
             workers: Workers::Threads,
         };
-        let config = agent_config(layout, metad.cluster(), number, name);
+        let config = agent_config(settings, layout, metad.cluster(), number, name);
         let opened = tokio::task::spawn_blocking(move || Agent::open(config, environment)).await;
         let opened = opened.context("opening a vendor panicked")?;
         agents.push(opened.with_context(|| format!("cannot start vendor v{number}"))?);
@@ -268,10 +269,17 @@ async fn open_agents(
     Ok(agents)
 }
 
-fn agent_config(layout: &Layout, cluster: ClusterId, number: u32, name: String) -> AgentConfig {
+fn agent_config(
+    settings: &Settings,
+    layout: &Layout,
+    cluster: ClusterId,
+    number: u32,
+    name: String,
+) -> AgentConfig {
     let devices = (1..=layout.settled.devices_per_vendor).map(|device| DeviceConfig {
         path: layout.device(number, device),
         capacity: layout.settled.device_capacity,
+        keep_free: settings.keep_free,
         class: "ssd".to_owned(),
     });
     AgentConfig {

@@ -13,6 +13,7 @@ use ullage_gateway::proxies::TrustedProxies;
 use ullage_model::limits::{COPIES_MAX, SEGMENT_BYTES};
 use ullage_model::units::{parse_bytes, parse_milliseconds, parse_seconds};
 use ullage_model::{address, units};
+use ullage_vendor_agent::KeepFree;
 
 /// Vendors of one standalone store at most.
 const VENDORS_MAX: u32 = 64;
@@ -50,6 +51,10 @@ pub struct Options {
     #[arg(long, value_name = "SIZE", value_parser = parse_bytes, env = "ULLAGE_DEVICE_CAPACITY")]
     #[serde(deserialize_with = "units::bytes")]
     device_capacity: Option<u64>,
+    /// Space that the store leaves free on its file system for other files, as a size or a percentage; 0 lets the
+    /// store fill it [default: 5%, at most 10GiB].
+    #[arg(long, value_name = "SIZE|PERCENT", env = "ULLAGE_KEEP_FREE")]
+    keep_free: Option<KeepFree>,
     /// Address of the S3 endpoint; `:9000` is every address of this machine [default: 127.0.0.1:9000].
     #[arg(long, value_name = "ADDRESS", value_parser = listener, env = "ULLAGE_LISTEN")]
     #[serde(deserialize_with = "deserialize_listener")]
@@ -156,6 +161,8 @@ pub struct Settings {
     pub copies: u32,
     /// Bytes of each device, if said.
     pub device_capacity: Option<u64>,
+    /// What the devices leave free on the file system.
+    pub keep_free: KeepFree,
     /// S3.
     pub listen: SocketAddr,
     /// Admin API, health, metrics.
@@ -226,6 +233,7 @@ impl Settings {
             devices_per_vendor: given.devices_per_vendor.or(file.devices_per_vendor),
             copies: given.copies.or(file.copies).unwrap_or(2),
             device_capacity: given.device_capacity.or(file.device_capacity),
+            keep_free: given.keep_free.or(file.keep_free).unwrap_or_default(),
             listen: given.listen.or(file.listen).unwrap_or(defaults.listen),
             admin_listen: given
                 .admin_listen

@@ -30,7 +30,7 @@ gateway:
 vendor:
   replicas: 6
   zone: here
-  persistence: {storageClass: "-", deviceClass: hdd}
+  persistence: {storageClass: "-", deviceClass: hdd, keepFree: 0}
   config: {scrub_rate: 16MiB}
 service: {type: LoadBalancer, annotations: {lb: internal}, loadBalancerSourceRanges: [10.0.0.0/8], ipFamilyPolicy: PreferDualStack}
 ingress:

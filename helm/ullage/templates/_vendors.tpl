@@ -19,7 +19,7 @@ spec:
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
         - {name: ULLAGE_ADVERTISE, value: "$(ULLAGE_NAME).{{ include "ullage.domain" . }}:9320"}
         - {name: ULLAGE_DATA, value: /var/lib/ullage/agent}
-        - {name: ULLAGE_DEVICE, value: {{ printf "/var/lib/ullage/device,class=%s" $settings.persistence.deviceClass | quote }}}
+        - {name: ULLAGE_DEVICE, value: {{ printf "/var/lib/ullage/device,class=%s%s" $settings.persistence.deviceClass (include "ullage.vendor.keepFree" $settings.persistence) | quote }}}
         {{- else }}
         - name: ULLAGE_NAME
           valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
@@ -76,7 +76,13 @@ spec:
 {{- range $number, $disk := .settings.hostPaths }}
 {{- $device := printf "/var/lib/ullage/%d/device" $number }}
 {{- with $disk.capacity }}{{ $device = printf "%s,capacity=%s" $device (include "ullage.text" .) }}{{ end }}
+{{- $device = print $device (include "ullage.vendor.keepFree" $disk) }}
 {{- $devices = printf "%s,class=%s" $device ($disk.class | default "ssd") | append $devices }}
 {{- end }}
 {{- join ";" $devices }}
+{{- end }}
+
+{{/* The keep_free option of a device, if its values set one. 0 is a value, so `with` cannot be used. */}}
+{{- define "ullage.vendor.keepFree" -}}
+{{- if and (not (kindIs "invalid" .keepFree)) (ne (toString .keepFree) "") }},keep_free={{ include "ullage.text" .keepFree }}{{ end }}
 {{- end }}

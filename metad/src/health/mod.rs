@@ -1,6 +1,7 @@
 //! The one evaluator of health. It runs on the leader, which alone knows both the FAT and what vendors and the other
 //! metadata nodes have reported lately. Each check is a file here and a line in [`Metad::evaluate_health`].
 
+mod keep_free;
 mod paused;
 
 use crate::leader::leadership::Leadership;
@@ -34,6 +35,7 @@ impl Metad {
             vendors: &vendors,
         };
         let mut findings: Vec<Finding> = Vec::new();
+        keep_free::check(&inputs, &mut findings);
         paused::check(&inputs, &mut findings)?;
         findings.sort_by_key(|finding| Reverse((finding.severity, finding.unhealthy)));
         Ok(HealthReport {

@@ -4,6 +4,7 @@
 pub mod allocate;
 pub(crate) mod audits;
 pub mod duties;
+pub(crate) mod free_space;
 pub(crate) mod leadership;
 pub mod leaving;
 pub mod moves;

@@ -2,6 +2,7 @@
 //! each session's reads have come, where each vendor's erase orders begin, which leases were recalled when.
 //! Lost with the leader and learned again by the next one.
 
+use super::free_space::FreeSpace;
 use super::leaving::Leaving;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -67,6 +68,8 @@ pub struct SoftState {
     registering: Mutex<Vec<PublicKey>>,
     /// Vendors that were told to end.
     pub leaving: Leaving,
+    /// The space that vendors really have.
+    pub(crate) space: FreeSpace,
 }
 
 /// A registration that is under way until this is dropped.

@@ -11,7 +11,7 @@ use ullage_model::codec;
 use ullage_model::command::{Command, Reply};
 use ullage_model::fat::query::{self, ErasePermit};
 use ullage_model::fat::rows::{SessionRow, SessionState, VendorRow, VendorState};
-use ullage_model::ids::{CopyId, DeviceId, Life, SessionId, VendorId};
+use ullage_model::ids::{CopyId, Life, SessionId, VendorId};
 use ullage_model::limits::{
     COPIES_PER_BATCH, COPIES_PER_REPORT, DEVICES_PER_VENDOR, MOVER_INSTANCE, OUTCOMES_PER_REPORT, READER_MS,
     RELIEF_COPIES, SENDS_PER_REPLY,
@@ -38,8 +38,6 @@ const ORDERS_LOOKED_AT: usize = 4 * COPIES_PER_BATCH;
 /// Most epochs that lives of the cluster which began with one backup may have had before this one, so that no vendor uses up
 /// all that there are.
 const EPOCHS_OUTLIVED: u16 = 256;
-/// A device's capacity is committed again when it moved by more than one part in this many.
-const CAPACITY_STEP: u64 = 64;
 
 impl Metad {
     /// Registers a vendor, or the same one again.
@@ -105,8 +103,7 @@ impl Metad {
         let steady = leadership.soft.heard(&heartbeat, self.clock().now(), stale);
         let away = row.state != VendorState::Healthy;
         let mut all_taken = true;
-        if matters(&row.devices, &heartbeat.devices) {
-            let devices = heartbeat.devices;
+        if let Some(devices) = self.devices_to_commit(&leadership, &row, &heartbeat)? {
             all_taken &= self
                 .take(vendor, Command::UpdateDevices { vendor, devices })
                 .await?;
@@ -446,6 +443,7 @@ fn check_report(heartbeat: &Heartbeat) -> Result<(), MetadError> {
     let relief = heartbeat.relief.as_ref().map_or(0, |relief| relief.copies.len());
     let bounds = [
         ("devices", heartbeat.devices.len(), DEVICES_PER_VENDOR),
+        ("file systems", heartbeat.disks.devices.len(), DEVICES_PER_VENDOR),
         ("outcomes", heartbeat.outcomes.len(), OUTCOMES_PER_REPORT),
         (
             "erased copies",
@@ -469,58 +467,4 @@ fn check_report(heartbeat: &Heartbeat) -> Result<(), MetadError> {
         }
     }
     Ok(())
-}
-
-/// Whether devices differ enough to be committed: one came, went, changed its state or class, or its
-/// capacity moved by more than a step. Their order is no matter.
-fn matters(committed: &[DeviceReport], reported: &[DeviceReport]) -> bool {
-    let by_id: BTreeMap<DeviceId, &DeviceReport> =
-        committed.iter().map(|device| (device.device, device)).collect();
-    let differs = |new: &DeviceReport| {
-        by_id.get(&new.device).is_none_or(|old| {
-            (&old.class, old.state) != (&new.class, new.state)
-                || old.capacity.abs_diff(new.capacity) > old.capacity / CAPACITY_STEP
-        })
-    };
-    committed.len() != reported.len() || reported.iter().any(differs)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{DeviceId, DeviceReport, DeviceState, matters};
-
-    fn device(capacity: u64, state: DeviceState) -> DeviceReport {
-        DeviceReport {
-            device: DeviceId(0),
-            class: "hdd".to_owned(),
-            capacity,
-            free: capacity,
-            state,
-        }
-    }
-
-    #[test]
-    fn only_changes_that_matter_are_committed() {
-        let before = [device(64_000, DeviceState::Healthy)];
-        let mut used = before.clone();
-        used[0].free = 0;
-        assert!(!matters(&before, &used), "free bytes are soft state");
-        assert!(
-            !matters(&before, &[device(63_500, DeviceState::Healthy)]),
-            "a small step is none"
-        );
-        assert!(matters(&before, &[device(60_000, DeviceState::Healthy)]));
-        assert!(matters(&before, &[device(64_000, DeviceState::Gone)]));
-        assert!(matters(&before, &[]));
-        let other = DeviceReport {
-            device: DeviceId(1),
-            ..before[0].clone()
-        };
-        let (here, there) = (
-            [before[0].clone(), other.clone()],
-            [other.clone(), before[0].clone()],
-        );
-        assert!(!matters(&here, &there), "in another order they are the same");
-        assert!(matters(&before, &[other]));
-    }
 }

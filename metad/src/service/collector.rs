@@ -305,7 +305,12 @@ impl Gauges {
             gauge.reset();
         }
         self.zero();
-        let vendors = query::vendors(&rows)?;
+        let mut vendors = query::vendors(&rows)?;
+        for (vendor, rooms) in &mut vendors {
+            if matches!(vendor.state, VendorState::Dead | VendorState::Revoked) {
+                rooms.iter_mut().for_each(|(_, room)| room.discard_free());
+            }
+        }
         let releases = query::vendor_releases(&rows)?;
         let admitted = vendors.iter().map(|(vendor, _)| vendor);
         let admitted = admitted.filter(|vendor| vendor.state != VendorState::Revoked);

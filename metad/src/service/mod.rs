@@ -6,6 +6,7 @@ mod account_metrics;
 mod agent_calls;
 mod backups;
 mod collector;
+mod device_updates;
 mod erasures;
 mod gateway_calls;
 mod joining;

@@ -67,7 +67,7 @@ impl Metad {
                 oldest_ms: oldest(&rows)?,
                 backup: query::backup_time(&rows)?,
                 health: Some(self.evaluate_health(&leadership, &rows)?),
-                space: Default::default(),
+                space: leadership.soft.space.report(),
                 scrubs: Vec::new(),
             })
         };

@@ -366,6 +366,8 @@ fn candidates(
         });
         let load = load(row.vendor);
         match best_devices(class, &row, rooms, &load) {
+            // Devices that are empty and have no free space have no row.
+            Err(_) if placement::has_devices_for(class, &row) => left_out.full += 1,
             Err(unfit) => left_out.count(&unfit),
             Ok((free, _)) if free < choice.least() => left_out.full += 1,
             Ok((free, device_class)) => {

@@ -324,7 +324,7 @@ fn targets(
             && !has_copy(view.row.vendor)
             && placement::check_terms(class, &view.row).is_ok()
             && placement::check_record(class, view.availability).is_ok()
-            && could_keep(class, view)
+            && placement::has_devices_for(class, &view.row)
             && (!new_zone || zone.is_some_and(|zone| !zones.contains(&zone)))
     };
     let fit: Vec<&VendorView> = vendors.all.iter().filter(fit).collect();
@@ -352,12 +352,6 @@ fn targets(
     Ok(roomy.into_iter().map(|(.., vendor)| vendor).collect())
 }
 
-/// Whether a vendor's devices would do for a class.
-fn could_keep(class: &ClassRow, view: &VendorView) -> bool {
-    let mut names = view.rooms.iter().map(|(name, _)| name);
-    names.any(|name| placement::check_devices(class, &view.row, name).is_ok())
-}
-
 /// A copy that may go though the chunk needs more: a damaged one at a vendor that could have a good one instead, or the
 /// one of a vendor whose emptying is forced.
 fn in_the_way(vendors: &Vendors, class: &ClassRow, chunk: &StoredChunk) -> Option<(CopyId, VendorId)> {
@@ -380,7 +374,9 @@ fn in_the_way(vendors: &Vendors, class: &ClassRow, chunk: &StoredChunk) -> Optio
             return false;
         };
         match copy.state {
-            CopyState::Damaged => view.takes_copies(vendors.now) && could_keep(class, view),
+            CopyState::Damaged => {
+                view.takes_copies(vendors.now) && placement::has_devices_for(class, &view.row)
+            }
             CopyState::Leaving => view.plan.forced && all_there && good >= class.least as usize,
             CopyState::Good | CopyState::Erasing | CopyState::Away => false,
         }

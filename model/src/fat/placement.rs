@@ -195,6 +195,12 @@ pub fn check_devices(class: &ClassRow, vendor: &VendorRow, device_class: &str) -
     Ok(())
 }
 
+/// Whether `class` may use any of the vendor's devices, however full they are.
+pub(crate) fn has_devices_for(class: &ClassRow, vendor: &VendorRow) -> bool {
+    let mut devices = vendor.devices.iter();
+    devices.any(|device| check_devices(class, vendor, &device.class).is_ok())
+}
+
 /// Devices of `device_class` that take writes, as the vendor last reported.
 fn working_devices(vendor: &VendorRow, device_class: &str) -> u32 {
     let working = vendor.devices.iter();

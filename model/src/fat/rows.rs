@@ -229,6 +229,11 @@ impl RoomRow {
             .saturating_sub(self.erasing)
     }
 
+    /// Removes the free bytes from the capacity, for showing a vendor that cannot be written to.
+    pub fn discard_free(&mut self) {
+        self.capacity -= self.free();
+    }
+
     /// What copies take.
     #[must_use]
     pub fn taken(&self) -> u64 {

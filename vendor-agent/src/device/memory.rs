@@ -369,6 +369,7 @@ impl Device for MemoryDevice {
             file_system_free: self.capacity.saturating_sub(allocated),
             allocated,
             share: u64::MAX - u64::from(self.id.0),
+            owner: super::OwnerSpace::default(),
             fault,
         }
     }

@@ -13,6 +13,7 @@ pub(crate) mod data_dir;
 mod direct;
 pub mod directory;
 pub(crate) mod files;
+mod keep_free;
 pub(crate) mod key_copy;
 pub mod memory;
 mod pace;
@@ -23,6 +24,7 @@ mod segment;
 mod uncached;
 
 use bytes::{Bytes, BytesMut};
+pub use keep_free::{KeepFree, OwnerSpace};
 use record::Record;
 use scan::{ScanSummary, Scanned};
 use std::fmt;
@@ -97,6 +99,8 @@ pub struct Space {
     pub allocated: u64,
     /// Devices with the same number draw on the same free bytes (`st_dev`).
     pub share: u64,
+    /// What it leaves to the owner of the file system.
+    pub owner: OwnerSpace,
     /// Why it takes no pieces now, if it does not.
     pub fault: Option<Fault>,
 }

@@ -269,6 +269,7 @@ impl Cluster {
         let device = DeviceConfig {
             path: self.home.join(format!("{name}-device")),
             capacity: CAPACITY,
+            keep_free: ullage_vendor_agent::KeepFree::Bytes(0),
             class: "ssd".to_owned(),
         };
         let mut config = Config::new(self.home.join(name), name.to_owned(), vec![device]);

@@ -374,6 +374,7 @@ pub fn config(data: &Path, devices: usize) -> Config {
         .map(|device| DeviceConfig {
             path: data.join(format!("device-{device}")),
             capacity: CAPACITY,
+            keep_free: ullage_vendor_agent::KeepFree::Bytes(0),
             class: "ssd".to_owned(),
         })
         .collect();

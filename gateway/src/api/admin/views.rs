@@ -11,6 +11,7 @@ use ullage_model::fat::rows::{LeaseRow, LeaseState, LeaseVendorRow, RoomRow, Ven
 use ullage_model::ids::{DeviceId, VendorId};
 use ullage_model::namespace::lifecycle::LifecycleStatus;
 use ullage_model::wire::agent::DeviceState;
+use ullage_model::wire::disks::DeviceSpace;
 use ullage_model::wire::metad::StatusReply;
 
 /// Bytes of room by state.
@@ -139,6 +140,10 @@ struct Device {
     free: u64,
     state: &'static str,
     path: String,
+    /// What `df` shows; `null` if the vendor has not reported it.
+    file_system_free: Option<u64>,
+    /// What the device leaves free there; `null` if the vendor has not reported it.
+    keep_free: Option<u64>,
 }
 
 impl Vendor {
@@ -194,8 +199,20 @@ impl Vendor {
                         DeviceState::Gone => "gone",
                     },
                     path: path(report.device),
+                    file_system_free: None,
+                    keep_free: None,
                 })
                 .collect(),
+        }
+    }
+
+    /// Replaces the devices' figures in the FAT with those of the last heartbeat.
+    pub(super) fn show_space(&mut self, reported: &[DeviceSpace]) {
+        for device in &mut self.devices {
+            if let Some(space) = reported.iter().find(|space| space.device.0 == device.device) {
+                (device.capacity, device.free) = (space.capacity, space.free);
+                (device.file_system_free, device.keep_free) = (space.file_system_free, space.keep_free);
+            }
         }
     }
 }

@@ -9,7 +9,7 @@ use ullage_model::command::{Command, Reply, SessionCommand};
 use ullage_model::fat::class::BOUNDS_LEVEL;
 use ullage_model::fat::rows::{
     Bounds, ClassRow, ClassRow1, ClassRow2, CopyPlace, LeaseRow, LeaseVendorRow, MoveNote, RoomRow, RoomRow1,
-    Selection, VendorRow,
+    Selection, VendorRow, VendorState,
 };
 use ullage_model::ids::{CopyId, UserId, VendorId};
 use ullage_model::limits::LIST_PAGE_KEYS_MAX;
@@ -110,11 +110,22 @@ impl Store {
         expect_answer!(self.query(Query::Leases).await?, Answer::Leases(leases) => leases, "leases")
     }
 
-    /// Vendors with their rooms by device class.
+    /// Vendors with their space by device class. A vendor that is not healthy has no free space.
     ///
     /// # Errors
     /// When the metadata service does not answer.
     pub async fn vendors(&self) -> Result<Vec<(VendorRow, Vec<(String, RoomRow)>)>, Error> {
+        let mut vendors = self.vendors_in_fat().await?;
+        for (vendor, rooms) in &mut vendors {
+            if vendor.state != VendorState::Healthy {
+                rooms.iter_mut().for_each(|(_, room)| room.discard_free());
+                vendor.devices.iter_mut().for_each(|device| device.free = 0);
+            }
+        }
+        Ok(vendors)
+    }
+
+    async fn vendors_in_fat(&self) -> Result<Vec<(VendorRow, Vec<(String, RoomRow)>)>, Error> {
         if self.view().format_level >= RoomRow::LEVEL {
             return expect_answer!(self.query(Query::Rooms).await?, Answer::Rooms(vendors) => vendors, "rooms");
         }

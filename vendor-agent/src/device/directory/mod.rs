@@ -18,6 +18,7 @@
 mod roll;
 
 use super::direct::Staging;
+use super::keep_free::{KeepFree, OwnerGuard};
 use super::pace::Pace;
 use super::reclaim::Reclaim;
 use super::record::{HEADER_BYTES, Record, is_aligned, place};
@@ -57,6 +58,8 @@ pub struct DirectoryOptions {
     pub is_new: bool,
     /// Bound on what its segments may occupy, in bytes; 0: what the file system holds, which may grow and shrink.
     pub capacity: u64,
+    /// What it leaves free on its file system.
+    pub keep_free: KeepFree,
     /// Bytes of one segment; `limits::SEGMENT_BYTES` but in tests.
     pub segment_bytes: u64,
 }
@@ -70,6 +73,7 @@ impl DirectoryOptions {
             marker,
             is_new,
             capacity,
+            keep_free: KeepFree::Bytes(0),
             segment_bytes: SEGMENT_BYTES,
         }
     }
@@ -82,6 +86,7 @@ pub struct DirectoryDevice {
     segments_path: PathBuf,
     marker_inode: (u64, u64),
     reclaim: Reclaim,
+    owner: OwnerGuard,
     /// What its file system held at the last look, in bytes.
     measured: AtomicU64,
     table: Shared<Table>,
@@ -132,6 +137,7 @@ impl DirectoryDevice {
             id,
             reclaim,
             measured: AtomicU64::new(size.f_blocks * size.f_frsize),
+            owner: OwnerGuard::new(options.keep_free, found.dev()),
             marker_inode: (found.dev(), found.ino()),
             segments_path,
             table: Shared::default(),
@@ -567,6 +573,9 @@ impl Device for DirectoryDevice {
             file_system_free: free,
             allocated,
             share: self.marker_inode.0,
+            owner: self
+                .owner
+                .observe(self.path(), self.measured.load(Ordering::Relaxed), free),
             fault: fault.clone(),
         }
     }

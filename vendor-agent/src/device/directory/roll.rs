@@ -55,6 +55,14 @@ impl DirectoryDevice {
         if !may_exceed && allocated + bytes + reserve > self.capacity() {
             return Err(DeviceError::Full { device: self.id });
         }
+        let allowed = self.owner.allows(&self.segments_path, bytes);
+        if !allowed.map_err(|error| self.io_fault("read the free space of the file system", &error))? {
+            if purpose == Purpose::Store {
+                return Err(DeviceError::Full { device: self.id });
+            }
+            // Deletions and compaction free space, so they may borrow a little from the owner.
+            bytes = (bytes / 8).max(least);
+        }
         let path = self
             .segments_path
             .join(segment::file_name(segment))

@@ -39,11 +39,9 @@ pub(super) async fn status(call: &Call, s3: Option<String>) -> Result<Status> {
 /// All vendors with their devices. With `device_paths=false` no vendor is asked where these are, so a silent one delays nothing.
 pub(super) async fn vendors(call: &Call, local_fats: &dyn LocalFats) -> Result<Vec<Vendor>> {
     let rows = call.store.vendors().await?.into_iter();
-    let plans = call
-        .store
-        .upkeep()
-        .await
-        .map_or_else(|_| Vec::new(), |upkeep| upkeep.vendors);
+    let upkeep = call.store.upkeep().await;
+    let (plans, space) = upkeep.map(|it| (it.vendors, it.space)).unwrap_or_default();
+    let space = &space;
     let (plans, now) = (&plans, call.store.status().await?.cluster_time);
     let shown = rows.map(|(row, rooms)| async move {
         let paths = match call.parameter("device_paths") {
@@ -54,7 +52,12 @@ pub(super) async fn vendors(call: &Call, local_fats: &dyn LocalFats) -> Result<V
         let plan = known.map(|it| it.plan).unwrap_or_default();
         let quarantined = known.map(|it| it.quarantined).unwrap_or_default();
         let plan = plan_in_a_word(&plan, row.state, now);
+        let reported = match row.state {
+            VendorState::Healthy => space.of(row.vendor),
+            _ => &[],
+        };
         let mut vendor = Vendor::new(row, rooms, &paths, plan);
+        vendor.show_space(reported);
         vendor.quarantined_copies = quarantined.copies;
         vendor.quarantined_bytes = quarantined.bytes;
         vendor.version = known.map_or_else(String::new, |it| it.release.clone());

@@ -16,6 +16,8 @@ use ullage_model::wire::upkeep::Strain;
 const ROOMY_PERCENT: u64 = 80;
 /// Copies on their way at once that nobody needs: a few, so that others come first.
 const VOLUNTARY_MAX: usize = 4;
+/// The same for a device below `keep_free`, whose owner may run out of space.
+const URGENT_MAX: usize = 32;
 
 impl Moves {
     /// Sends such copies on their way until a command is needed or enough are under way.
@@ -25,18 +27,23 @@ impl Moves {
         inner: &mut Inner,
     ) -> Result<Planned, Error> {
         let (rows, vendors) = (look.rows, look.vendors);
-        if inner.len() >= VOLUNTARY_MAX {
-            return Ok(Planned::Enough);
-        }
-        let reliefs = look.turn.leadership.soft.reliefs();
+        let soft = &look.turn.leadership.soft;
+        let reliefs = soft.reliefs();
         // Their disks may be full of what others have written there, which the table does not know.
         let strained: BTreeSet<VendorId> = reliefs.iter().map(|(vendor, _)| *vendor).collect();
         let full = reliefs.iter().filter(|(_, relief)| relief.why == Strain::Full);
         let full: BTreeSet<VendorId> = full.map(|(vendor, _)| *vendor).collect();
         for (vendor, relief) in reliefs {
+            let disks = soft.vendor(vendor).unwrap_or_default().disks;
+            let urgent = disks.devices.iter().any(|disk| disk.offloading);
+            // A copy that stays on a full file system frees nothing there.
+            let neighbours = match relief.why {
+                Strain::Full => soft.space.sharing_full_file_systems(&disks),
+                _ => BTreeSet::new(),
+            };
             for copy in relief.copies {
-                if inner.len() >= VOLUNTARY_MAX {
-                    return Ok(Planned::Enough);
+                if inner.len() >= if urgent { URGENT_MAX } else { VOLUNTARY_MAX } {
+                    break;
                 }
                 let Some(place) = query::copy_place(rows, vendor, copy)? else {
                     continue;
@@ -48,7 +55,9 @@ impl Moves {
                     continue;
                 };
                 let is_better = |to: &VendorId| {
-                    !strained.contains(to) && (!full.contains(&vendor) || is_roomy(vendors, *to))
+                    let has_space =
+                        !strained.contains(to) && (!full.contains(&vendor) || is_roomy(vendors, *to));
+                    !neighbours.contains(to) && (urgent || has_space)
                 };
                 let way = Way {
                     sources,

@@ -1,0 +1,365 @@
+//! Keeps the capacities in the FAT close to what the vendors' file systems really have.
+//!
+//! A vendor reports each device's capacity as what it stores plus what it can still store, so the capacity falls when the
+//! owner's files grow. The leader lowers it further where several vendors share a file system, and commits it when it has
+//! changed noticeably. Every reader of the FAT then works with real figures: status, the metrics of followers, placement,
+//! repair, reservations and their limits, and what-if.
+//!
+//! The free space of a shared file system is the largest that any of its vendors reports, so a low report shrinks only the
+//! vendor that sent it. Each vendor first gets what it has promised to leases and reservations; the rest is divided fairly.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use ullage_model::fair_share;
+use ullage_model::fat::rows::RoomRow;
+use ullage_model::ids::{DeviceId, VendorId};
+use ullage_model::wire::agent::DeviceReport;
+use ullage_model::wire::disks::{DeviceDisk, DeviceSpace, DiskReport, FileSystemId, SpaceReport};
+
+/// A capacity is committed again when it has changed by more than one part in this many of the device's free space …
+const FREE_STEP: u64 = 64;
+/// … and by more than this many bytes.
+const STEP_BYTES_MIN: u64 = 1024 * 1024;
+
+/// A vendor's use of one file system, in bytes.
+#[derive(Clone, Copy, Debug, Default)]
+struct Claim {
+    /// The file system's free space as this vendor sees it.
+    available: u64,
+    /// The sum of its devices' free space.
+    free: u64,
+    /// The part of `free` that is leased or reserved.
+    promised: u64,
+    at: Duration,
+}
+
+#[derive(Debug, Default)]
+struct Known {
+    devices: Vec<DeviceSpace>,
+    file_systems: Vec<FileSystemId>,
+    /// When a small change of its capacity was last committed.
+    committed: Option<Duration>,
+}
+
+#[derive(Debug, Default)]
+struct Inner {
+    claims: BTreeMap<FileSystemId, BTreeMap<VendorId, Claim>>,
+    vendors: BTreeMap<VendorId, Known>,
+}
+
+/// One heartbeat's figures, with the vendor's rows in the FAT.
+pub(crate) struct Reported<'a> {
+    pub(crate) vendor: VendorId,
+    pub(crate) devices: &'a [DeviceReport],
+    pub(crate) disks: &'a DiskReport,
+    pub(crate) rooms: &'a [(String, RoomRow)],
+    /// The FAT has it as dead, so it leaves shared file systems to the other vendors.
+    pub(crate) is_dead: bool,
+}
+
+/// The space that vendors have reported to this leader.
+#[derive(Debug, Default)]
+pub(crate) struct FreeSpace {
+    inner: Mutex<Inner>,
+}
+
+impl FreeSpace {
+    fn lock(&self) -> MutexGuard<'_, Inner> {
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records a heartbeat and returns its devices with the space that they really have. A vendor that has been silent for
+    /// `dead` loses its share of a file system.
+    pub(crate) fn record(&self, reported: &Reported<'_>, now: Duration, dead: Duration) -> Vec<DeviceReport> {
+        let mut devices = reported.devices.to_vec();
+        if reported.disks.devices.is_empty() {
+            subtract_foreign_files(&mut devices, reported.rooms);
+        }
+        let disks: BTreeMap<DeviceId, &DeviceDisk> = reported
+            .disks
+            .devices
+            .iter()
+            .map(|disk| (disk.device, disk))
+            .collect();
+        let mut groups: BTreeMap<FileSystemId, Vec<(&mut DeviceReport, u64)>> = BTreeMap::new();
+        for device in devices.iter_mut().filter(|_| !reported.is_dead) {
+            if let Some(disk) = disks.get(&device.device)
+                && let Some(id) = disk.file_system
+            {
+                groups.entry(id).or_default().push((device, disk.available));
+            }
+        }
+        let mut inner = self.lock();
+        let Inner { claims, vendors } = &mut *inner;
+        let known = vendors.entry(reported.vendor).or_default();
+        for id in std::mem::replace(&mut known.file_systems, groups.keys().copied().collect()) {
+            if let Some(sharers) = claims.get_mut(&id) {
+                sharers.remove(&reported.vendor);
+                if sharers.is_empty() {
+                    claims.remove(&id);
+                }
+            }
+        }
+        for (id, group) in groups {
+            let own = claim(&group, reported.rooms, now);
+            let sharers = claims.entry(id).or_default();
+            sharers.retain(|_, claim| now.saturating_sub(claim.at) < dead);
+            sharers.insert(reported.vendor, own);
+            let limit = fair_share::limit(share(sharers, own), group.iter().map(|(device, _)| device.free));
+            for (device, _) in group {
+                let excess = device.free.saturating_sub(limit);
+                device.free -= excess;
+                device.capacity = device.capacity.saturating_sub(excess);
+            }
+        }
+        let shown = |device: &DeviceReport| DeviceSpace {
+            device: device.device,
+            capacity: device.capacity,
+            free: device.free,
+            file_system_free: disks.get(&device.device).map(|disk| disk.file_system_free),
+            keep_free: disks.get(&device.device).map(|disk| disk.keep_free),
+        };
+        known.devices = devices.iter().map(shown).collect();
+        devices
+    }
+
+    /// Whether the capacities of `vendor` should be committed because they have drifted from `committed`. The less is free,
+    /// the smaller the drift that counts. Returns true at most once in `interval`, which bounds the load on the Raft log.
+    pub(crate) fn commit_is_due(
+        &self,
+        vendor: VendorId,
+        committed: &[DeviceReport],
+        (now, interval): (Duration, Duration),
+    ) -> bool {
+        let mut inner = self.lock();
+        let Some(known) = inner.vendors.get_mut(&vendor) else {
+            return false;
+        };
+        let has_drifted = |new: &DeviceSpace| {
+            let step = (new.free / FREE_STEP).max(STEP_BYTES_MIN);
+            let old = committed.iter().find(|old| old.device == new.device);
+            old.is_some_and(|old| {
+                let drift = old.capacity.abs_diff(new.capacity);
+                drift > step || drift > 0 && new.free == 0 && old.free > 0
+            })
+        };
+        let is_due = known
+            .committed
+            .is_none_or(|at| now.saturating_sub(at) >= interval)
+            && known.devices.iter().any(has_drifted);
+        if is_due {
+            known.committed = Some(now);
+        }
+        is_due
+    }
+
+    /// The vendors that could store a copy on one of the file systems that limit the devices in `disks`.
+    pub(crate) fn sharing_full_file_systems(&self, disks: &DiskReport) -> BTreeSet<VendorId> {
+        let inner = self.lock();
+        let full = disks.devices.iter().filter(|disk| disk.constrained);
+        let sharers = full
+            .filter_map(|disk| inner.claims.get(&disk.file_system?))
+            .flatten();
+        sharers
+            .filter(|(_, claim)| claim.free > 0)
+            .map(|(vendor, _)| *vendor)
+            .collect()
+    }
+
+    /// The figures of the last heartbeats.
+    pub(crate) fn report(&self) -> SpaceReport {
+        let inner = self.lock();
+        let vendors = inner.vendors.iter();
+        SpaceReport {
+            vendors: vendors
+                .map(|(vendor, known)| (*vendor, known.devices.clone()))
+                .collect(),
+        }
+    }
+}
+
+fn sum(values: impl Iterator<Item = u64>) -> u64 {
+    values.fold(0, u64::saturating_add)
+}
+
+/// The claim of one vendor's devices on one file system, each with its [`DeviceDisk::available`].
+fn claim(group: &[(&mut DeviceReport, u64)], rooms: &[(String, RoomRow)], at: Duration) -> Claim {
+    let free = sum(group.iter().map(|(device, _)| device.free));
+    let here = rooms
+        .iter()
+        .filter(|(class, _)| group.iter().any(|(device, _)| device.class == *class));
+    Claim {
+        available: group.iter().map(|(_, available)| *available).fold(free, u64::max),
+        free,
+        promised: sum(here.flat_map(|(_, room)| [room.leased, room.reserved])).min(free),
+        at,
+    }
+}
+
+/// The part of a file system's free space that goes to `own`, which is one of `sharers`.
+fn share(sharers: &BTreeMap<VendorId, Claim>, own: Claim) -> u64 {
+    let total = sharers.values().map(|claim| claim.available).max().unwrap_or(0);
+    let promised = || sharers.values().map(|claim| claim.promised);
+    let first = own.promised.min(fair_share::limit(total, promised()));
+    let rest = total.saturating_sub(sum(promised()));
+    let wanted = sharers.values().map(|claim| claim.free - claim.promised);
+    first + (own.free - own.promised).min(fair_share::limit(rest, wanted))
+}
+
+/// Vendors of releases before format level 7 count the owner's files as part of their capacity. Whatever is neither free
+/// nor in the FAT is such a file.
+fn subtract_foreign_files(devices: &mut [DeviceReport], rooms: &[(String, RoomRow)]) {
+    let occupied = |device: &DeviceReport| device.capacity.saturating_sub(device.free);
+    for (class, room) in rooms {
+        let total = sum(devices.iter().filter(|it| it.class == *class).map(occupied));
+        let foreign = total.saturating_sub(room.taken().saturating_add(room.leased));
+        for device in devices.iter_mut().filter(|it| it.class == *class && foreign > 0) {
+            let part = u128::from(occupied(device)) * u128::from(foreign) / u128::from(total);
+            device.capacity -= u64::try_from(part).unwrap_or(0);
+        }
+    }
+    // Without a row, the FAT has nothing on the devices of a class.
+    for device in devices
+        .iter_mut()
+        .filter(|it| rooms.iter().all(|(class, _)| it.class != *class))
+    {
+        device.capacity = device.capacity.min(device.free);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{
+        DeviceDisk, DeviceId, DeviceReport, DiskReport, Duration, FileSystemId, FreeSpace, Reported, RoomRow,
+        VendorId,
+    };
+    use ullage_model::wire::agent::DeviceState;
+
+    const MIB: u64 = 1024 * 1024;
+    const DEAD: Duration = Duration::from_secs(60);
+
+    fn device(capacity: u64, free: u64) -> DeviceReport {
+        DeviceReport {
+            device: DeviceId(0),
+            class: "ssd".to_owned(),
+            capacity: capacity * MIB,
+            free: free * MIB,
+            state: DeviceState::Healthy,
+        }
+    }
+
+    fn disk(boot: u128, free: u64) -> DeviceDisk {
+        DeviceDisk {
+            device: DeviceId(0),
+            file_system: Some(FileSystemId { boot, device: 1 }),
+            file_system_free: free * MIB,
+            keep_free: 0,
+            available: free * MIB,
+            constrained: true,
+            offloading: false,
+        }
+    }
+
+    /// Sends a heartbeat of a vendor that stores 100 MiB, and returns its capacity and free space in MiB.
+    fn heartbeat(
+        space: &FreeSpace,
+        (vendor, boot): (u64, u128),
+        free: u64,
+        reserved: u64,
+        second: u64,
+    ) -> (u64, u64) {
+        let room = RoomRow {
+            reserved: reserved * MIB,
+            ..RoomRow::default()
+        };
+        let reported = Reported {
+            vendor: VendorId(vendor),
+            devices: &[device(100 + free, free)],
+            disks: &DiskReport {
+                devices: vec![disk(boot, free)],
+            },
+            rooms: &[("ssd".to_owned(), room)],
+            is_dead: false,
+        };
+        let devices = space.record(&reported, Duration::from_secs(second), DEAD);
+        (devices[0].capacity / MIB, devices[0].free / MIB)
+    }
+
+    #[test]
+    fn vendors_on_one_file_system_divide_its_free_space() {
+        let space = FreeSpace::default();
+        assert_eq!(heartbeat(&space, (1, 7), 600, 0, 0), (700, 600));
+        assert_eq!(heartbeat(&space, (2, 7), 600, 0, 0), (400, 300));
+        assert_eq!(
+            heartbeat(&space, (3, 8), 600, 0, 0),
+            (700, 600),
+            "another machine"
+        );
+        assert_eq!(
+            heartbeat(&space, (1, 7), 600, 400, 1),
+            (600, 500),
+            "a reservation comes first"
+        );
+        assert_eq!(heartbeat(&space, (2, 7), 600, 0, 1), (200, 100));
+        assert_eq!(
+            heartbeat(&space, (2, 7), 600, 0, 61),
+            (700, 600),
+            "the other vendor is dead"
+        );
+    }
+
+    #[test]
+    fn only_vendors_with_space_on_a_full_file_system_are_excluded_from_offloading() {
+        let space = FreeSpace::default();
+        heartbeat(&space, (1, 7), 0, 0, 0);
+        heartbeat(&space, (2, 7), 600, 0, 0);
+        heartbeat(&space, (3, 8), 600, 0, 0);
+        let mut disks = DiskReport {
+            devices: vec![disk(7, 0)],
+        };
+        assert_eq!(space.sharing_full_file_systems(&disks), [VendorId(2)].into());
+        disks.devices[0].constrained = false;
+        assert!(space.sharing_full_file_systems(&disks).is_empty());
+    }
+
+    #[test]
+    fn a_low_report_shrinks_no_other_vendor() {
+        let space = FreeSpace::default();
+        heartbeat(&space, (1, 7), 0, 0, 0);
+        assert_eq!(heartbeat(&space, (2, 7), 600, 0, 0), (700, 600));
+    }
+
+    #[test]
+    fn the_owners_files_are_subtracted_for_vendors_of_earlier_releases() {
+        let room = RoomRow {
+            used: 100 * MIB,
+            ..RoomRow::default()
+        };
+        let reported = Reported {
+            vendor: VendorId(1),
+            devices: &[device(1000, 50)],
+            disks: &DiskReport::default(),
+            rooms: &[("ssd".to_owned(), room)],
+            is_dead: false,
+        };
+        assert_eq!(
+            FreeSpace::default().record(&reported, Duration::ZERO, DEAD),
+            [device(150, 50)]
+        );
+    }
+
+    #[test]
+    fn drift_is_committed_at_a_bounded_rate() {
+        let space = FreeSpace::default();
+        let is_due = |free, second| {
+            heartbeat(&space, (1, 7), free, 0, second);
+            let times = (Duration::from_secs(second), Duration::from_secs(2));
+            space.commit_is_due(VendorId(1), &[device(740, 640)], times)
+        };
+        assert!(!is_due(635, 0), "a small step");
+        assert!(is_due(620, 1));
+        assert!(!is_due(620, 2), "too soon");
+        assert!(is_due(620, 3));
+    }
+}

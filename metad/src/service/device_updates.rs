@@ -1,0 +1,96 @@
+//! Decides which of a vendor's heartbeats change its devices in the FAT. Most do not: each change is a Raft entry.
+
+use super::{Metad, unavailable};
+use crate::leader::free_space::Reported;
+use crate::leader::leadership::Leadership;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use ullage_model::fat::query;
+use ullage_model::fat::rows::{VendorRow, VendorState};
+use ullage_model::ids::DeviceId;
+use ullage_model::wire::agent::{DeviceReport, Heartbeat};
+use ullage_model::wire::metad::MetadError;
+
+/// A device's capacity is committed at once when it has changed by more than one part in this many.
+const CAPACITY_STEP: u64 = 64;
+/// Smaller changes are committed at most once in this many heartbeat intervals.
+const HEARTBEATS_PER_COMMIT: u32 = 2;
+
+impl Metad {
+    /// Records the space in `heartbeat`, and returns its devices if the FAT should be updated with them.
+    pub(super) fn devices_to_commit(
+        &self,
+        leadership: &Leadership,
+        row: &VendorRow,
+        heartbeat: &Heartbeat,
+    ) -> Result<Option<Vec<DeviceReport>>, MetadError> {
+        let reported = Reported {
+            vendor: row.vendor,
+            devices: &heartbeat.devices,
+            disks: &heartbeat.disks,
+            rooms: &query::rooms(&**self.stale(), row.vendor).map_err(unavailable)?,
+            is_dead: row.state == VendorState::Dead,
+        };
+        let (space, now) = (&leadership.soft.space, self.clock().now());
+        let devices = space.record(&reported, now, Duration::from_millis(self.config().dead_ms));
+        let interval = Duration::from_millis(self.config().heartbeat_ms) * HEARTBEATS_PER_COMMIT;
+        let is_due =
+            matters(&row.devices, &devices) || space.commit_is_due(row.vendor, &row.devices, (now, interval));
+        Ok(is_due.then_some(devices))
+    }
+}
+
+/// Whether devices differ enough to be committed: one came, went, changed its state or class, or its
+/// capacity moved by more than a step. Their order is no matter.
+fn matters(committed: &[DeviceReport], reported: &[DeviceReport]) -> bool {
+    let by_id: BTreeMap<DeviceId, &DeviceReport> =
+        committed.iter().map(|device| (device.device, device)).collect();
+    let differs = |new: &DeviceReport| {
+        by_id.get(&new.device).is_none_or(|old| {
+            (&old.class, old.state) != (&new.class, new.state)
+                || old.capacity.abs_diff(new.capacity) > old.capacity / CAPACITY_STEP
+        })
+    };
+    committed.len() != reported.len() || reported.iter().any(differs)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{DeviceId, DeviceReport, matters};
+    use ullage_model::wire::agent::DeviceState;
+
+    fn device(capacity: u64, state: DeviceState) -> DeviceReport {
+        DeviceReport {
+            device: DeviceId(0),
+            class: "hdd".to_owned(),
+            capacity,
+            free: capacity,
+            state,
+        }
+    }
+
+    #[test]
+    fn only_changes_that_matter_are_committed() {
+        let before = [device(64_000, DeviceState::Healthy)];
+        let mut used = before.clone();
+        used[0].free = 0;
+        assert!(!matters(&before, &used), "free bytes are soft state");
+        assert!(
+            !matters(&before, &[device(63_500, DeviceState::Healthy)]),
+            "a small step is none"
+        );
+        assert!(matters(&before, &[device(60_000, DeviceState::Healthy)]));
+        assert!(matters(&before, &[device(64_000, DeviceState::Gone)]));
+        assert!(matters(&before, &[]));
+        let other = DeviceReport {
+            device: DeviceId(1),
+            ..before[0].clone()
+        };
+        let (here, there) = (
+            [before[0].clone(), other.clone()],
+            [other.clone(), before[0].clone()],
+        );
+        assert!(!matters(&here, &there), "in another order they are the same");
+        assert!(matters(&before, &[other]));
+    }
+}
