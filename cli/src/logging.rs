@@ -1,12 +1,14 @@
 //! Logs: to standard error, quiet when all is well. `ULLAGE_LOG` filters them (`info`, `ullage_gateway=debug`),
-//! `ULLAGE_LOG_FORMAT=json` makes each line an object.
+//! `ULLAGE_LOG_FORMAT=json` makes each line an object. Vendors' names are added to the ids in each line.
 
 use prometheus::IntCounter;
-use std::io::{IsTerminal, Stderr};
+use serde_json::{Map, Value};
+use std::io::{self, IsTerminal, Write};
 use std::sync::OnceLock;
 use tracing::{Level, Metadata};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
+use ullage_transport::vendor_names::{self, VendorNames};
 
 /// Unless told otherwise: what is amiss, the audit log (`ullage_gateway::api::audit::AUDIT`), and changes of the metadata nodes
 /// (`ullage_metad::raft::MEMBERS`).
@@ -22,16 +24,52 @@ pub fn count_errors(errors: IntCounter) {
 }
 
 /// Standard error, which is asked for once per line.
-struct CountedLines;
+#[derive(Clone, Copy)]
+struct CountedLines {
+    is_json: bool,
+}
 
-impl MakeWriter<'_> for CountedLines {
-    type Writer = Stderr;
+impl CountedLines {
+    /// A JSON line keeps its values, which log queries match, and gets the names in a field of their own.
+    fn with_names(self, line: &str, names: &VendorNames) -> String {
+        if !self.is_json {
+            return names.annotate(line);
+        }
+        let mentioned = names
+            .mentions(line)
+            .map(|(_, id, name)| (id.to_owned(), name.into()));
+        let mentioned: Map<String, Value> = mentioned.collect();
+        match line.strip_suffix("}\n") {
+            Some(open) if !mentioned.is_empty() => {
+                format!("{open},\"vendor_names\":{}}}\n", Value::Object(mentioned))
+            }
+            _ => line.to_owned(),
+        }
+    }
+}
 
-    fn make_writer(&self) -> Stderr {
-        std::io::stderr()
+impl Write for CountedLines {
+    /// The subscriber passes each line in one call.
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        let named =
+            vendor_names::with_recorded(|names| self.with_names(&String::from_utf8_lossy(line), names));
+        io::stderr().write_all(named.as_ref().map_or(line, String::as_bytes))?;
+        Ok(line.len())
     }
 
-    fn make_writer_for(&self, line: &Metadata<'_>) -> Stderr {
+    fn flush(&mut self) -> io::Result<()> {
+        io::stderr().flush()
+    }
+}
+
+impl MakeWriter<'_> for CountedLines {
+    type Writer = Self;
+
+    fn make_writer(&self) -> Self {
+        *self
+    }
+
+    fn make_writer_for(&self, line: &Metadata<'_>) -> Self {
         if *line.level() == Level::ERROR
             && let Some(errors) = ERRORS.get()
         {
@@ -43,14 +81,17 @@ impl MakeWriter<'_> for CountedLines {
 
 /// Starts logging for the whole process.
 pub fn start() {
+    vendor_names::enable();
+    let is_json =
+        std::env::var("ULLAGE_LOG_FORMAT").is_ok_and(|format| format.trim().eq_ignore_ascii_case("json"));
     let filter = EnvFilter::try_from_env("ULLAGE_LOG").unwrap_or_else(|_| EnvFilter::new(QUIET));
     let logs = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_ansi(std::io::stderr().is_terminal())
+        .with_ansi(io::stderr().is_terminal())
         // It would panic where nobody reads the log any more.
         .log_internal_errors(false)
-        .with_writer(CountedLines);
-    if std::env::var("ULLAGE_LOG_FORMAT").is_ok_and(|format| format.trim().eq_ignore_ascii_case("json")) {
+        .with_writer(CountedLines { is_json });
+    if is_json {
         logs.json().init();
     } else {
         logs.with_target(false).init();

@@ -20,3 +20,4 @@ mod read_ahead;
 pub mod secret_file;
 pub mod server;
 mod tls;
+pub mod vendor_names;

@@ -351,6 +351,7 @@ impl Agent {
     /// Notes who the agent is; its data directory says the same.
     pub(crate) fn is_vendor(&self, cluster: ClusterId, vendor: VendorId) {
         self.signer.set_identity(cluster, vendor);
+        ullage_transport::vendor_names::record(vendor, &self.config.name);
         *lock(&self.identity) = Some((cluster, vendor));
     }
 

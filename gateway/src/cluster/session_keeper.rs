@@ -224,7 +224,7 @@ impl SessionKeeper {
                 self.give_back(session, row.lease);
             }
         }
-        self.context.agents.learn(&reply.vendors);
+        learn_vendors(&self.context, &reply);
         session.set_view(View::of(reply, asked_at, self.context.clock.monotonic()));
         for lease in self.lost(unknown_leases) {
             let session = Arc::clone(session);
@@ -411,6 +411,14 @@ async fn renew_lease(session: &Session, rooms: &Rooms, lease: LeaseId) -> Result
     Ok(())
 }
 
+/// Passes the vendors' addresses to the agent client, and their names to the log.
+fn learn_vendors(context: &GatewayContext, reply: &RenewSessionReply) {
+    context.agents.learn(&reply.vendors);
+    for info in &reply.vendors {
+        ullage_transport::vendor_names::record(info.row.vendor, &info.row.name);
+    }
+}
+
 async fn open_session(
     context: &Arc<GatewayContext>,
     gateway: &str,
@@ -425,7 +433,7 @@ async fn open_session(
     let asked_at = context.clock.monotonic();
     let reply = context.metad.renew_session(request).await?;
     let index = reply.index;
-    context.agents.learn(&reply.vendors);
+    learn_vendors(context, &reply);
     let view = View::of(reply, asked_at, context.clock.monotonic());
     let session = Session::new(Arc::clone(context), &opened, view, Arc::clone(wake));
     session.readers.observe(index);

@@ -25,6 +25,7 @@ use super::{
 use crate::api::s3::io::answer_body::AnswerBody;
 use crate::cluster::metad_client::BackupBytes;
 use http::{HeaderValue, Response, StatusCode, header};
+use ullage_transport::vendor_names::VendorNames;
 
 pub(super) use documents::{document, json, read};
 pub(super) use fat::{SpanPages, object_named};
@@ -40,6 +41,16 @@ fn bytes(bytes: BackupBytes) -> Response<AnswerBody> {
     response
 }
 
+/// Adds the vendors' names to the ids in an error message for the operator.
+fn with_vendor_names(call: &Call, mut error: AdminError) -> AdminError {
+    if call.caller.is_root() {
+        let view = call.store.view();
+        let names = view.vendors.iter().map(|(id, info)| (*id, info.row.name.clone()));
+        error.message = names.collect::<VendorNames>().annotate(&error.message);
+    }
+    error
+}
+
 impl AdminApi {
     /// Does what is asked.
     pub(super) async fn handle(&self, route: Route, call: &Call) -> Result<Response<AnswerBody>> {
@@ -49,7 +60,8 @@ impl AdminApi {
         if route == Route::Backup {
             return Ok(bytes(call.store.backup().await?));
         }
-        let document = self.document(route, call).await?;
+        let document = self.document(route, call).await;
+        let document = document.map_err(|error| with_vendor_names(call, error))?;
         Ok(whole(StatusCode::OK, JSON, document.into()))
     }
 

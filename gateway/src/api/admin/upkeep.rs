@@ -317,7 +317,7 @@ pub(super) async fn told(call: &Call, vendor: VendorId, word: Word) -> Result<Ve
         false => document(call)?,
     };
     let line = AuditLine::new(|outcome| {
-        info!(target: AUDIT, user = call.name, vendor = vendor.0, ?word, ?terms, outcome, "a vendor's plan");
+        info!(target: AUDIT, user = call.name, vendor = vendor.0, of = %vendor, ?word, ?terms, outcome, "a vendor's plan");
     });
     let done = async {
         let store = &call.store;

@@ -23,6 +23,7 @@ impl Duty for SilentVendors {
         let state = turn.metad.stale();
         let time = query::cluster_time(&**state)?;
         for row in query::vendor_rows(&**state)? {
+            ullage_transport::vendor_names::record(row.vendor, &row.name);
             // Asked first: a registration that has ended by now is among what was heard.
             if turn.leadership.soft.is_registering(&row.public_key) {
                 continue;
