@@ -10,6 +10,7 @@ pub mod digest_tree;
 pub mod fair_share;
 pub mod fat;
 pub mod health;
+pub mod health_log;
 pub mod ids;
 pub mod invariants;
 pub mod limits;

@@ -64,6 +64,7 @@ pub struct Agent {
     pub(crate) intake: Intake,
     pub(crate) report: Arc<Notify>,
     pub(crate) outbox: Outbox,
+    pub(crate) findings: crate::findings::Findings,
     pub(crate) quarantine: Quarantine,
     pub(crate) damaged: Shared<BTreeMap<CopyId, bool>>,
     /// Copies reported lost that are here again, to be told.
@@ -218,6 +219,7 @@ impl Agent {
             intake,
             report,
             outbox: Outbox::default(),
+            findings: crate::findings::Findings::default(),
             quarantine: Quarantine::of(life),
             damaged: Shared::default(),
             found: Shared::default(),

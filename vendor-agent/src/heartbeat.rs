@@ -349,6 +349,7 @@ impl Agent {
         }
         inner.newest = leader;
         self.time.learn(reply.cluster_time);
+        self.findings.report(&reply.findings);
         self.grants.set_issuers(reply.issuers);
         self.services.set_revoked(reply.revoked);
         if let Some(directory) = reply.directory {

@@ -13,6 +13,7 @@ mod devices;
 mod enrol;
 mod environment;
 mod error;
+mod findings;
 mod grants;
 mod heartbeat;
 mod http;

@@ -207,7 +207,7 @@ enum FatCommand {
         #[arg(long)]
         user: Option<String>,
     },
-    /// Objects with chunks of which no copy can be read now, old versions among them.
+    /// Objects that cannot be read, including old versions: `lost` if a chunk has no copy left, `unreadable` if its copies are offline.
     Lost,
     /// What happened to an object's copies in the last days: moves, losses, what became of their vendors.
     #[command(disable_version_flag = true)]

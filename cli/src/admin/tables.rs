@@ -105,7 +105,19 @@ pub(super) fn table(command: &Command, answer: &Value) -> Table {
             ],
         ),
         Command::Fat(FatCommand::Show { .. }) => Table::object(answer),
-        Command::Fat(FatCommand::List { .. } | FatCommand::Lost) => Table::rows(
+        Command::Fat(FatCommand::Lost) => Table::rows(
+            answer,
+            &[
+                ("BUCKET", "/bucket"),
+                ("KEY", "/key"),
+                ("VERSION", "/version"),
+                ("BYTES", "/length"),
+                ("CLASS", "/class"),
+                ("WHERE", "/place"),
+                ("STATE", "/state"),
+            ],
+        ),
+        Command::Fat(FatCommand::List { .. }) => Table::rows(
             answer,
             &[
                 ("BUCKET", "/bucket"),

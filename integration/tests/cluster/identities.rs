@@ -114,6 +114,7 @@ const METAD_RULES: &[(&str, For)] = &[
     (routes::COMPARE, VENDOR),
     (routes::OFFER, VENDOR_FORWARDED),
     ("/v1/member/publish", METAD),
+    ("/v1/member/disk", METAD),
     ("/v1/raft/vote", METAD),
     ("/v1/raft/pre-vote", METAD),
     ("/v1/raft/heartbeat", METAD),

@@ -7,7 +7,11 @@ use ullage_model::store::Read;
 use ullage_model::units::in_words;
 
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) {
-    for (row, _) in inputs.vendors.iter().filter(|(row, _)| row.state == VendorState::Healthy) {
+    for (row, _) in inputs
+        .vendors
+        .iter()
+        .filter(|(row, _)| row.state == VendorState::Healthy)
+    {
         let Some(seen) = inputs.leadership.soft.vendor(row.vendor) else {
             continue;
         };

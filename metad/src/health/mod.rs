@@ -4,12 +4,36 @@
 mod keep_free;
 mod paused;
 
+mod classes;
+mod data;
+mod metadata;
+mod metric;
+mod monitor;
+mod nodes;
+mod scans;
+mod services;
+mod state;
+mod text;
+mod vendors;
+
+pub(crate) use metric::register as register_metric;
+pub(crate) use state::HealthState;
+
 use crate::leader::leadership::Leadership;
 use crate::service::Metad;
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
 use ullage_model::fat::query::{self, VendorWithRooms};
-use ullage_model::health::{Finding, HealthReport};
+use ullage_model::health::{Finding, HealthReport, Subject};
 use ullage_model::store::{Read, StoreError};
+
+/// The most findings of one code in a status response.
+const FINDINGS_PER_CODE: usize = 20;
+/// How often a node checks whether it has taken over as the leader, once Raft has elected it.
+const TAKE_OVER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// What the checks read.
 pub(crate) struct Inputs<'a, R> {
@@ -34,13 +58,91 @@ impl Metad {
             rows,
             vendors: &vendors,
         };
+        let unreadable = leadership.health.unreadable(rows)?;
         let mut findings: Vec<Finding> = Vec::new();
+        findings.extend(data::unreadable(unreadable));
+        data::check(&inputs, &mut findings)?;
+        classes::check(&inputs, &mut findings)?;
+        metadata::check(&inputs, &mut findings)?;
+        vendors::check(&inputs, &mut findings)?;
+        services::check(&inputs, &mut findings)?;
         keep_free::check(&inputs, &mut findings);
         paused::check(&inputs, &mut findings)?;
         findings.sort_by_key(|finding| Reverse((finding.severity, finding.unhealthy)));
-        Ok(HealthReport {
-            findings,
+        Ok(HealthReport { findings, unreadable })
+    }
+}
+
+/// Replaces the findings beyond [`FINDINGS_PER_CODE`] of each code with one that counts them.
+pub(crate) fn bounded(mut report: HealthReport) -> HealthReport {
+    let mut totals: BTreeMap<String, usize> = BTreeMap::new();
+    for finding in &report.findings {
+        *totals.entry(finding.code.clone()).or_default() += 1;
+    }
+    let mut seen: BTreeMap<String, usize> = BTreeMap::new();
+    report.findings.retain_mut(|finding| {
+        let before = seen.entry(finding.code.clone()).or_default();
+        *before += 1;
+        let total = totals.get(&finding.code).copied().unwrap_or(0);
+        if *before == FINDINGS_PER_CODE && total > FINDINGS_PER_CODE {
+            finding.subject = Subject::Cluster;
+            finding.cause = format!(
+                "there are {} more findings of this kind",
+                total - FINDINGS_PER_CODE + 1
+            );
+            "The log of the leading metadata node names them all.".clone_into(&mut finding.next_step);
+        }
+        *before <= FINDINGS_PER_CODE
+    });
+    report
+}
+
+/// Runs the background tasks for health until `stop` resolves.
+pub(crate) async fn run(metad: Arc<Metad>, mut stop: watch::Receiver<bool>) {
+    // The order is fixed, so that a simulation is reproducible.
+    tokio::select! {
+        biased;
+        _ = stop.wait_for(|stopped| *stopped) => {}
+        () = Box::pin(nodes::watch_quorum(Arc::clone(&metad))) => {}
+        () = Box::pin(nodes::watch_disks(Arc::clone(&metad))) => {}
+        () = Box::pin(monitor::run(metad)) => {}
+    }
+}
+
+/// Waits until this node leads and has taken over.
+async fn next_leadership(metad: &Metad) -> Arc<Leadership> {
+    let mut elections = metad.group.watch_leadership();
+    loop {
+        if let Some(leadership) = metad.led_now() {
+            return leadership;
+        }
+        tokio::time::sleep(TAKE_OVER_POLL_INTERVAL).await;
+        let has_stopped = elections.wait_for(|now| now.leads).await.is_err();
+        if has_stopped {
+            std::future::pending::<()>().await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{FINDINGS_PER_CODE, Finding, HealthReport, Subject, bounded};
+    use ullage_model::health::Code;
+
+    #[test]
+    fn counts_the_findings_beyond_the_limit_of_their_code() {
+        let finding =
+            |code, number: usize| Finding::new(code, Subject::Target(number.to_string()), "fails", "Fix it.");
+        let many = (0..50).map(|number| finding(Code::DeliveryFailing, number));
+        let few = (0..FINDINGS_PER_CODE).map(|number| finding(Code::InventoryFailing, number));
+        let findings = bounded(HealthReport {
+            findings: many.chain(few.clone()).collect(),
             ..HealthReport::default()
         })
+        .findings;
+        let summary = &findings[FINDINGS_PER_CODE - 1];
+        assert_eq!(summary.cause, "there are 31 more findings of this kind");
+        assert!(summary.is(Code::DeliveryFailing) && summary.subject == Subject::Cluster);
+        assert_eq!(findings[FINDINGS_PER_CODE..], few.collect::<Vec<_>>());
     }
 }

@@ -2,7 +2,7 @@
 
 use super::caller::{Acting, refused};
 use super::forward::Answer;
-use super::{PUBLISH, State, route_of};
+use super::{DISK, PUBLISH, State, route_of};
 use crate::service::{Metad, unavailable};
 use futures::future::FutureExt;
 use std::collections::BTreeMap;
@@ -212,6 +212,9 @@ fn members(api: Api<State>) -> Api<State> {
             }
         }
         .boxed()
+    });
+    let api = api.call(route_of(DISK), |state: State, _peer, _nothing: Done| {
+        async move { state.metad.check_own_disk().map(|()| Done) }.boxed()
     });
     // A metadata node speaks for itself here.
     api.call(route_of(PUBLISH), |state: State, peer, command: Command| {

@@ -26,6 +26,8 @@ use ullage_transport::identity::Callers;
 
 /// A metadata node has its own row set by the leader: `Command` → `Done`.
 pub(crate) const PUBLISH: &str = "/v1/member/publish";
+/// The leader polls the disk of another node: `Done` → `Done`, or `MetadError::NoRoom` while it is full.
+pub(crate) const DISK: &str = "/v1/member/disk";
 /// Connections on which calls are passed on to the leader; others are Raft's.
 pub(crate) const FORWARD_LANE: u8 = 16;
 
@@ -70,6 +72,7 @@ pub const ROUTES: &[Route] = &[
     route(routes::COMPARE, Callers::VENDOR, SMALL_CALL_BYTES),
     route(routes::OFFER, VENDORS, VENDOR_CALL_BYTES),
     route(PUBLISH, Callers::METAD, SMALL_CALL_BYTES),
+    route(DISK, Callers::METAD, SMALL_CALL_BYTES),
 ];
 
 const fn route(path: &'static str, callers: Callers, body_bytes: usize) -> Route {

@@ -5,6 +5,7 @@ use super::audits::Audits;
 use super::moves::Moves;
 use super::soft_state::SoftState;
 use crate::error::Error;
+use crate::health::HealthState;
 use crate::service::Metad;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -29,6 +30,8 @@ pub(crate) struct Leadership {
     pub(crate) moves: Moves,
     /// Copies that vendors are to show.
     pub(crate) audits: Audits,
+    /// The last health findings, and the scans and polls behind them.
+    pub(crate) health: HealthState,
 }
 
 impl Metad {
@@ -115,6 +118,7 @@ impl Metad {
             soft: SoftState::default(),
             moves: Moves::default(),
             audits: Audits::default(),
+            health: HealthState::default(),
         });
         let mut led = self.leadership.lock().unwrap_or_else(PoisonError::into_inner);
         *led = Some(Arc::clone(&leadership));

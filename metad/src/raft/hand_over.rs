@@ -15,6 +15,13 @@ const LOOK_EVERY: Duration = Duration::from_millis(10);
 /// How often those who might take over are asked whether they are still there.
 const ASK_EVERY: Duration = Duration::from_millis(250);
 
+impl super::Group {
+    /// Whether this node may start an election when it hears no leader. It votes for others in either case.
+    pub(crate) fn allow_elections(&self, allowed: bool) {
+        self.core().raft.runtime_config().elect(allowed);
+    }
+}
+
 impl Core {
     /// See [`super::Group::hand_over`].
     pub(super) async fn hand_over(&self, to: Option<u64>, patience: Duration) -> Result<u64, Error> {

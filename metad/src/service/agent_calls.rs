@@ -375,7 +375,7 @@ impl Metad {
             founded: query::life(&rows).map_err(unavailable)?.founded,
             audits: leadership.audits.orders(vendor),
             receipts: signed.into_iter().map(|(_, copy)| copy).collect(),
-            findings: Vec::new(),
+            findings: leadership.health.findings_about(vendor),
             scrubs: Default::default(),
         };
         Ok((reply, busy))

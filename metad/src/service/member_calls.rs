@@ -119,7 +119,7 @@ impl Metad {
     /// `Refused` when the change is refused as things are, and as every call to the leader.
     pub async fn members(&self, request: MembersRequest) -> Result<MembersReply, MetadError> {
         let mut reply = if request == MembersRequest::List {
-            self.group.members()
+            self.members_with_confirmed_leader().await
         } else {
             self.leading().await?;
             tracing::info!(?request, "the membership is to be changed");

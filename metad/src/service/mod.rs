@@ -26,6 +26,7 @@ use crate::clock::Clock;
 use crate::config::MetadConfig;
 use crate::error::Error;
 use crate::grants::GrantSigner;
+use crate::health;
 use crate::leader::duties::{self, DutyStates};
 use crate::leader::leadership::Leadership;
 use crate::propose::{ProposalLimits, Proposer};
@@ -140,6 +141,8 @@ pub struct Metad {
     long_queries: Arc<Semaphore>,
     /// How the leader's duties get on.
     pub(crate) duties: DutyStates,
+    /// This node has seen no sign of a quorum for several seconds.
+    pub(crate) lacks_quorum: AtomicBool,
     wake: Notify,
     stop: watch::Sender<bool>,
     tasks: std::sync::Mutex<Vec<JoinHandle<()>>>,
@@ -270,14 +273,18 @@ impl Metad {
                 kek: Mutex::default(),
                 long_queries: Arc::new(Semaphore::new(LONG_QUERIES_MAX)),
                 duties: DutyStates::default(),
+                lacks_quorum: AtomicBool::new(false),
                 wake: Notify::new(),
                 stop: watch::Sender::new(false),
                 tasks: std::sync::Mutex::default(),
             });
             collector::register(&metad, registry)?;
             stalls::register(&metad, registry)?;
+            health::register_metric(&metad, registry)?;
             let duties = duties::run(Arc::clone(&metad), metad.stop.subscribe());
             metad.tasks().push(tokio::spawn(duties));
+            let health = health::run(Arc::clone(&metad), metad.stop.subscribe());
+            metad.tasks().push(tokio::spawn(health));
             if metad.space.matters() {
                 let watch = Arc::clone(&metad.space).watch(metad.stop.subscribe());
                 metad.tasks().push(tokio::spawn(watch));
@@ -386,7 +393,10 @@ impl Metad {
             if self.group.term_led().is_none() || self.group.leads_alone() {
                 return;
             }
-            match self.group.hand_over(None, patience).await {
+            let successor = self
+                .led_now()
+                .and_then(|leadership| leadership.health.successor());
+            match self.group.hand_over(successor, patience).await {
                 Ok(to) => tracing::info!(to = format!("{to:016x}"), "another node leads"),
                 // Nothing is amiss: the others elect, or they all stop with this one.
                 Err(error) => tracing::info!(%error, "the leadership is not handed over"),
@@ -498,8 +508,22 @@ impl Metad {
         permit.map_err(|_| MetadError::Overloaded)
     }
 
-    /// Refuses what makes the metadata grow while its disk is nearly full.
+    /// Refuses what makes the metadata grow while the disk of this node, or of a follower that the quorum needs, is nearly
+    /// full.
     pub(crate) fn admit_data(&self) -> Result<(), MetadError> {
+        if self
+            .led_now()
+            .is_some_and(|leadership| leadership.health.refuses_data())
+        {
+            return Err(MetadError::NoRoom(
+                "the metadata service's disk is full on too many nodes".to_owned(),
+            ));
+        }
+        self.check_own_disk()
+    }
+
+    /// Fails while this node's disk is nearly full.
+    pub(crate) fn check_own_disk(&self) -> Result<(), MetadError> {
         if self.space.is_low() {
             return Err(MetadError::NoRoom(
                 "the metadata service's disk is full".to_owned(),

@@ -21,6 +21,7 @@ impl Metad {
     /// When this node does not lead, or the state cannot be read.
     pub async fn upkeep(&self) -> Result<UpkeepReply, MetadError> {
         let leadership = self.leading().await?;
+        leadership.health.warmed_up().await;
         let state = self.stale();
         let rows = state.snapshot();
         let now = self.clock().now();
@@ -66,7 +67,7 @@ impl Metad {
                 waiting: leadership.moves.lock().waiting.clone().into_iter().collect(),
                 oldest_ms: oldest(&rows)?,
                 backup: query::backup_time(&rows)?,
-                health: Some(self.evaluate_health(&leadership, &rows)?),
+                health: Some(crate::health::bounded(self.evaluate_health(&leadership, &rows)?)),
                 space: leadership.soft.space.report(),
                 scrubs: Vec::new(),
             })

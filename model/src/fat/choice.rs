@@ -322,19 +322,61 @@ impl Seen<'_> {
     }
 }
 
-/// The vendors whose room may be locked, if they are enough.
-fn candidates(
+/// Where new chunks of a class could be stored now, if leases were recalled as needed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Outlook {
+    /// Whether a write would get a provisional FAT.
+    pub is_writable: bool,
+    /// Eligible vendors with space for a chunk.
+    pub vendors: usize,
+    /// Their distinct zones.
+    pub zones: usize,
+    /// The other vendors.
+    pub left_out: LeftOut,
+}
+
+/// Evaluates a write of one chunk by the rules of [`choose_rows`].
+///
+/// # Errors
+/// When the store fails.
+pub fn outlook(
+    rows: &impl Read,
+    class: &ClassRow,
+    load: &dyn Fn(VendorId) -> VendorLoad,
+) -> Result<Outlook, StoreError> {
+    let bytes = crate::fat::fits::chunk_room(class);
+    let choice = Choice {
+        class: &class.name,
+        bytes,
+        least_bytes: bytes,
+        avoid: &[],
+        for_moves: false,
+    };
+    let kept = reservation::leased_of_all(rows)?;
+    let (found, left_out, _) = eligible(rows, class, &choice, load, Seen::Unlocked(&kept))?;
+    let level = query::cluster(rows)?.map_or(0, |row| row.format_level);
+    let least = copies_needed(class, level, found.len(), &left_out);
+    let zones = placement::zones(found.iter().map(|candidate| &candidate.row));
+    Ok(Outlook {
+        is_writable: found.len() >= least && zones >= placement::fewest_zones(class, least),
+        vendors: found.len(),
+        zones,
+        left_out,
+    })
+}
+
+/// The vendors whose space may be leased, why the others' may not, and those of the others that are offline.
+fn eligible(
     rows: &impl Read,
     class: &ClassRow,
     choice: &Choice<'_>,
     load: &dyn Fn(VendorId) -> VendorLoad,
     seen: Seen<'_>,
-) -> Result<Result<Vec<Candidate>, Shortage>, StoreError> {
+) -> Result<(Vec<Candidate>, LeftOut, Vec<VendorRow>), StoreError> {
     let mut found = Vec::new();
     let mut left_out = LeftOut::default();
     let mut silent = Vec::new();
     let now = query::cluster_time(rows)?;
-    let level = query::cluster(rows)?.map_or(0, |row| row.format_level);
     for row in query::vendor_rows(rows)? {
         if !seen.names(row.vendor) {
             continue;
@@ -381,6 +423,19 @@ fn candidates(
             }
         }
     }
+    Ok((found, left_out, silent))
+}
+
+/// The vendors whose room may be locked, if they are enough.
+fn candidates(
+    rows: &impl Read,
+    class: &ClassRow,
+    choice: &Choice<'_>,
+    load: &dyn Fn(VendorId) -> VendorLoad,
+    seen: Seen<'_>,
+) -> Result<Result<Vec<Candidate>, Shortage>, StoreError> {
+    let (found, left_out, silent) = eligible(rows, class, choice, load, seen)?;
+    let level = query::cluster(rows)?.map_or(0, |row| row.format_level);
     let zones = placement::zones(found.iter().map(|candidate| &candidate.row));
     let (least, least_zones) = match choice.for_moves {
         true => (1, 0),

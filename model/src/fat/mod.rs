@@ -54,6 +54,7 @@ pub mod member;
 pub mod move_controls;
 pub mod moves;
 pub mod names;
+pub mod offline;
 pub mod past;
 pub mod placement;
 pub mod plan;

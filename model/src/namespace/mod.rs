@@ -25,6 +25,7 @@ pub mod blob;
 pub mod bounds;
 pub mod bucket;
 pub mod checkout;
+pub mod class_usage;
 pub mod complete;
 pub mod copy;
 pub mod copy_part;

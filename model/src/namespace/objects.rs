@@ -1,8 +1,10 @@
 //! Versions of objects that share something, found by a walk over all buckets: those that a user stored, those that have lost
-//! chunks.
+//! or unreadable chunks.
 
 use crate::fat;
-use crate::fat::rows::Health;
+use crate::fat::offline::Offline;
+use crate::fat::query::scan_rows;
+use crate::fat::rows::{CopyPlace, Health};
 use crate::ids::{UserId, VersionId};
 use crate::limits::LIST_SCAN_ROWS_MAX;
 use crate::namespace::keys::{self, VersionKey};
@@ -10,10 +12,10 @@ use crate::namespace::rows::{
     BlobStorage, BucketRow, Content, Extent, ManifestPage, VersionEntry, VersionRow,
 };
 use crate::namespace::{bucket, version};
-use crate::step::decode_row;
 use crate::store::{Column, Direction, KeyRange, Read, StoreError, after_prefix};
 use crate::wire::metad::UserObjectsAfter;
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 use std::ops::{Bound, ControlFlow};
 
 /// (bucket name, key, version) of each, and where to go on.
@@ -42,27 +44,113 @@ pub fn lost(rows: &impl Read, after: Option<&UserObjectsAfter>, limit: usize) ->
     if !is_any_lost(rows, &fat::keys::unhealthy_of(Health::Lost))? {
         return Ok((Vec::new(), None));
     }
-    walk(rows, after, limit, |version, left| match &version.content {
-        Content::Manifest(manifest) => {
-            let mut is_lost = false;
-            let range = KeyRange::prefix(&keys::manifest_pages(*manifest));
-            let mut failed = None;
-            rows.scan(Column::Manifests, &range, Direction::Forward, &mut |_, page| {
-                let looked = decode_row(Column::Manifests, page).and_then(|page: ManifestPage| {
-                    *left = left.saturating_sub(page.extents.len());
-                    any_lost(rows, &page.extents)
-                });
-                match looked {
-                    Ok(false) => return ControlFlow::Continue(()),
-                    Ok(true) => is_lost = true,
-                    Err(error) => failed = Some(error),
-                }
-                ControlFlow::Break(())
-            })?;
-            failed.map_or(Ok(is_lost), Err)
-        }
-        content => any_lost(rows, content.extent().map_or(&[], std::slice::from_ref)),
+    walk(rows, after, limit, |version, left| {
+        any_extents(rows, version, left, |extents, _| any_lost(rows, extents))
     })
+}
+
+/// The format level from which [`unreadable`] can be queried.
+pub const UNREADABLE_LEVEL: u32 = 7;
+
+/// A version of an object that cannot be read in full.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnreadableObject {
+    /// The name of its bucket.
+    pub bucket: String,
+    /// Its key.
+    pub key: String,
+    /// Its row, without inlined bytes.
+    pub version: VersionRow,
+    /// One of its chunks has no good copy left. Otherwise the copies of a chunk are only offline.
+    pub is_lost: bool,
+}
+
+/// As [`lost`], and also the versions with chunks whose copies are all offline. Each chunk that is read counts against
+/// `limit`.
+///
+/// # Errors
+/// When the store fails.
+pub fn unreadable(
+    rows: &impl Read,
+    after: Option<&UserObjectsAfter>,
+    limit: usize,
+) -> Result<(Vec<UnreadableObject>, Option<UserObjectsAfter>), StoreError> {
+    let offline = Offline::read(rows)?;
+    let has_lost = is_any_lost(rows, &fat::keys::unhealthy_of(Health::Lost))?;
+    if offline.is_empty() && !has_lost {
+        return Ok((Vec::new(), None));
+    }
+    let mut are_lost = Vec::new();
+    let (found, next) = walk(rows, after, limit, |version, left| {
+        let is_lost = has_lost && any_extents(rows, version, left, |extents, _| any_lost(rows, extents))?;
+        let is_offline = |extents: &[Extent], left: &mut usize| any_offline(rows, &offline, extents, left);
+        let is_wanted = is_lost || (!offline.is_empty() && any_extents(rows, version, left, is_offline)?);
+        are_lost.extend(is_wanted.then_some(is_lost));
+        Ok(is_wanted)
+    })?;
+    let found = found.into_iter().zip(are_lost);
+    let objects = found.map(|((bucket, key, version), is_lost)| UnreadableObject {
+        bucket,
+        key,
+        version,
+        is_lost,
+    });
+    Ok((objects.collect(), next))
+}
+
+/// Whether `test` holds for a page of the extents of `version`. The extents of a manifest are subtracted from `left`.
+fn any_extents(
+    rows: &impl Read,
+    version: &VersionRow,
+    left: &mut usize,
+    test: impl Fn(&[Extent], &mut usize) -> Result<bool, StoreError>,
+) -> Result<bool, StoreError> {
+    let Content::Manifest(manifest) = &version.content else {
+        return test(version.content.extent().map_or(&[], std::slice::from_ref), left);
+    };
+    let mut holds = false;
+    let range = KeyRange::prefix(&keys::manifest_pages(*manifest));
+    scan_rows(rows, Column::Manifests, &range, |_, page: ManifestPage| {
+        *left = left.saturating_sub(page.extents.len());
+        holds = test(&page.extents, left)?;
+        Ok(if holds {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        })
+    })?;
+    Ok(holds)
+}
+
+/// Whether one of these extents covers a chunk whose copies are all offline.
+fn any_offline(
+    rows: &impl Read,
+    offline: &Offline,
+    extents: &[Extent],
+    left: &mut usize,
+) -> Result<bool, StoreError> {
+    for extent in extents {
+        let BlobStorage::Chunks(chunks) = extent.storage else {
+            continue;
+        };
+        let size = extent.chunk_bytes.max(1);
+        let index = |number: u64| u32::try_from(number).map_or(chunks, |number| number.min(chunks));
+        let end = extent.offset.saturating_add(extent.bytes);
+        for index in index(extent.offset / size)..index(end.div_ceil(size)) {
+            *left = left.saturating_sub(1);
+            let chunk = fat::chunks::get(
+                rows,
+                CopyPlace {
+                    blob: extent.blob,
+                    index,
+                },
+            )?;
+            if chunk.is_some_and(|chunk| offline.is_unreadable(&chunk.row)) {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }
 
 /// Whether one of these extents' blobs has a lost chunk.

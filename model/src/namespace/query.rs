@@ -132,6 +132,10 @@ pub fn answer(rows: &impl Read, query: &Query) -> Result<Answer, StoreError> {
             let (found, next) = objects::lost(rows, after.as_ref(), *limit)?;
             Answer::UserObjects(found, next)
         }
+        Query::UnreadableObjects { after, limit } => {
+            let (found, next) = objects::unreadable(rows, after.as_ref(), *limit)?;
+            Answer::UnreadableObjects(found, next)
+        }
         Query::Checkout { id, after } => {
             Answer::Checkout(fat::query::checkout(rows, *id, *after)?.map(Box::new))
         }

@@ -5,6 +5,7 @@ use crate::time::UnixMs;
 use serde::Serialize;
 use ullage_model::fat::rows::CopyState;
 use ullage_model::ids::{ChunkId, CopyId};
+use ullage_model::namespace::objects::UnreadableObject;
 use ullage_model::namespace::rows::{BlobStorage, Content, VersionRow};
 use ullage_model::wire::metad::{LocatedSpan, SpanPlace};
 
@@ -161,11 +162,24 @@ pub(super) struct UserObject {
     length: u64,
     class: String,
     place: String,
+    /// Only in `/v1/fat/lost`: `lost` or `unreadable`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    state: Option<&'static str>,
+}
+
+impl From<UnreadableObject> for UserObject {
+    fn from(object: UnreadableObject) -> Self {
+        Self {
+            state: Some(if object.is_lost { "lost" } else { "unreadable" }),
+            ..Self::new(object.bucket, object.key, object.version)
+        }
+    }
 }
 
 impl UserObject {
     pub(super) fn new(bucket: String, key: String, version: VersionRow) -> Self {
         Self {
+            state: None,
             bucket,
             key,
             version: version.name().to_string(),

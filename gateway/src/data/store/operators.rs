@@ -13,6 +13,7 @@ use ullage_model::fat::rows::{
 };
 use ullage_model::ids::{CopyId, UserId, VendorId};
 use ullage_model::limits::LIST_PAGE_KEYS_MAX;
+use ullage_model::namespace::objects::{UNREADABLE_LEVEL, UnreadableObject};
 use ullage_model::namespace::rows::{BucketRow, Quota, UserPolicy, UserRow, VersionRow};
 use ullage_model::rejection::Rejection;
 use ullage_model::wire::enrol::{InviteRequest, JoinToken};
@@ -191,17 +192,28 @@ impl Store {
         expect_answer!(answer, Answer::UserObjects(rows, next) => (rows, next), "a user's objects")
     }
 
-    /// Versions of objects with chunks of which no copy can be read now. See `Query::LostObjects`.
+    /// Versions of objects with chunks of which no copy can be read now. Below [`UNREADABLE_LEVEL`], only those with lost
+    /// chunks are found.
     ///
     /// # Errors
     /// When the metadata service does not answer.
-    pub async fn lost_objects(
+    pub async fn unreadable_objects(
         &self,
         after: Option<UserObjectsAfter>,
         limit: usize,
-    ) -> Result<UserObjects, Error> {
+    ) -> Result<(Vec<UnreadableObject>, Option<UserObjectsAfter>), Error> {
+        if self.view().format_level >= UNREADABLE_LEVEL {
+            let answer = self.query(Query::UnreadableObjects { after, limit }).await?;
+            return expect_answer!(answer, Answer::UnreadableObjects(rows, next) => (rows, next), "unreadable objects");
+        }
+        let lost = |(bucket, key, version)| UnreadableObject {
+            bucket,
+            key,
+            version,
+            is_lost: true,
+        };
         let answer = self.query(Query::LostObjects { after, limit }).await?;
-        expect_answer!(answer, Answer::UserObjects(rows, next) => (rows, next), "lost objects")
+        expect_answer!(answer, Answer::UserObjects(rows, next) => (rows.into_iter().map(lost).collect(), next), "lost objects")
     }
 
     /// Copies that the FAT says a vendor holds, in the order of their names, those after `after`; and whether there

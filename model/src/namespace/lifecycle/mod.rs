@@ -168,7 +168,7 @@ pub(crate) fn forget_bucket<R: Read>(step: &mut Step<'_, R>, bucket: BucketId) -
 }
 
 /// `Column::Buckets`: this, then the bucket: its rules.
-const RULES: &[u8] = b"Lr";
+pub(crate) const RULES: &[u8] = b"Lr";
 
 pub(crate) fn of_bucket(rows: &impl Read, bucket: BucketId) -> Result<Option<BucketLifecycle>, StoreError> {
     rows.row(Column::Buckets, &bucket_key(RULES, bucket))

@@ -208,6 +208,14 @@ pub(crate) fn decide<R: Read>(
     .map(|()| Reply::Done)
 }
 
+/// All targets with their queues, oldest first.
+///
+/// # Errors
+/// When the store fails.
+pub fn targets(rows: &impl Read) -> Result<Vec<Target>, StoreError> {
+    target::all(rows)
+}
+
 pub(crate) fn answer(rows: &impl Read, query: &OutboxQuery) -> Result<OutboxAnswer, StoreError> {
     Ok(match *query {
         OutboxQuery::Overview => OutboxAnswer::Overview(Overview {

@@ -11,7 +11,7 @@ pub use configurations::{
     SetConfiguration,
 };
 pub use page::{Cursor, InventoryEntry, InventoryPage, PageRequest};
-pub use schedule::{Backlog, Claim, FAILURE_BYTES_MAX, Frequency, InventoryName, Run, Schedule};
+pub use schedule::{Backlog, Claim, FAILURE_BYTES_MAX, Frequency, InventoryName, Run, Schedule, backlog};
 
 use crate::cluster_time::WallTime;
 use crate::command::Reply;

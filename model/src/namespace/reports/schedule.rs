@@ -223,7 +223,11 @@ pub(super) fn next_due(
     Ok(None)
 }
 
-pub(super) fn backlog(rows: &impl Read, now: WallTime) -> Result<Backlog, StoreError> {
+/// The inventories that are running, due or failing at `now`.
+///
+/// # Errors
+/// When the store fails.
+pub fn backlog(rows: &impl Read, now: WallTime) -> Result<Backlog, StoreError> {
     let mut backlog = Backlog::default();
     for inventory in due(rows, now)? {
         match inventory.queued(rows)?.holder(rows)? {

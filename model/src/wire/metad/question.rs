@@ -18,6 +18,7 @@ use crate::namespace::features::BucketFeatures;
 use crate::namespace::grants::{GrantsAnswer, GrantsQuery};
 use crate::namespace::identity::{IdentityAnswer, IdentityQuery};
 use crate::namespace::lifecycle::{LifecycleAnswer, LifecycleQuery};
+use crate::namespace::objects::{UNREADABLE_LEVEL, UnreadableObject};
 use crate::namespace::outbox::{OutboxAnswer, OutboxQuery};
 use crate::namespace::reports::{ReportsAnswer, ReportsQuery};
 use crate::namespace::rows::{
@@ -224,6 +225,14 @@ pub enum Query {
     Limits(LimitsQuery),
     /// Returns `Answer::MoveControls`. From format level 7 on.
     MoveControls,
+    /// As `LostObjects`, and also the versions with chunks whose copies are all offline. Returns
+    /// `Answer::UnreadableObjects`. From format level 7 on.
+    UnreadableObjects {
+        /// Where to continue.
+        after: Option<UserObjectsAfter>,
+        /// The most rows to read.
+        limit: usize,
+    },
 }
 
 /// A bucket as gateways need to know it.
@@ -293,6 +302,7 @@ impl Query {
             Self::Limits(_) | Self::Identity(IdentityQuery::AccessKey(_) | IdentityQuery::Summary(_)) => {
                 LIMITS_LEVEL
             }
+            Self::UnreadableObjects { .. } => UNREADABLE_LEVEL,
             Self::Identity(_)
             | Self::Grants(_)
             | Self::Encryption(_)
@@ -327,6 +337,7 @@ impl Query {
             Self::List(_)
                 | Self::UserObjects { .. }
                 | Self::LostObjects { .. }
+                | Self::UnreadableObjects { .. }
                 | Self::Buckets { .. }
                 | Self::Parts { .. }
                 | Self::ObjectParts { .. }
@@ -561,6 +572,8 @@ pub enum Answer {
     Limits(Box<LimitsAnswer>),
     /// The pause and the rate limit of repair and of rebalancing.
     MoveControls(MoveControlsRow),
+    /// A page of the versions that cannot be read, and where to continue.
+    UnreadableObjects(Vec<UnreadableObject>, Option<UserObjectsAfter>),
 }
 
 /// What there is under a key, or under a version's name.

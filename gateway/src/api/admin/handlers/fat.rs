@@ -115,8 +115,14 @@ pub(super) async fn of_user(call: &Call, random: &dyn Randomness) -> Result<User
 
 /// A page of the objects with chunks of which no copy can be read now.
 pub(super) async fn lost(call: &Call) -> Result<UserObjects> {
-    let page = call.store.lost_objects(after_object(call)?, ADMIN_PAGE_OBJECTS);
-    Ok(page_of_objects(page.await?))
+    let page = call
+        .store
+        .unreadable_objects(after_object(call)?, ADMIN_PAGE_OBJECTS);
+    let (objects, next) = page.await?;
+    Ok(UserObjects {
+        objects: objects.into_iter().map(UserObject::from).collect(),
+        next: next.map(object_position),
+    })
 }
 
 fn page_of_objects((objects, next): store::UserObjects) -> UserObjects {

@@ -1,0 +1,159 @@
+//! Findings about new writes: whether the classes in use can be written, and how much space is left.
+
+use super::Inputs;
+use super::text::count;
+use crate::leader::leadership::Leadership;
+use crate::service::DEFAULT_CLASS;
+use ullage_model::fat::choice::{self, LeftOut, Outlook};
+use ullage_model::fat::rows::{ClassRow, VendorState};
+use ullage_model::fat::{placement, query};
+use ullage_model::health::{Code, Finding, Subject};
+use ullage_model::store::{Read, StoreError};
+use ullage_model::units::in_words;
+
+/// The same threshold as the alert `UllageRoomLow`.
+const FREE_PERCENT_LOW: u128 = 15;
+
+pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
+    for (class, finding) in impaired(inputs.leadership, inputs.rows)? {
+        if class == DEFAULT_CLASS || inputs.leadership.health.is_class_in_use(inputs.rows, &class)? {
+            findings.push(finding);
+        }
+    }
+    findings.extend(space_low(inputs));
+    Ok(())
+}
+
+/// The classes that cannot be written as configured, whether or not they are in use. Built-in classes without a
+/// definition follow the default class.
+pub(super) fn impaired(
+    leadership: &Leadership,
+    rows: &impl Read,
+) -> Result<Vec<(String, Finding)>, StoreError> {
+    let mut impaired = Vec::new();
+    for class in query::classes(rows)? {
+        let outlook = choice::outlook(rows, &class, &|vendor| leadership.load_of(vendor))?;
+        impaired.extend(evaluate(&class, &outlook).map(|finding| (class.name, finding)));
+    }
+    Ok(impaired)
+}
+
+fn evaluate(class: &ClassRow, outlook: &Outlook) -> Option<Finding> {
+    let (name, zones) = (&class.name, placement::least_zones(class));
+    let (code, effect) = if !outlook.is_writable {
+        (Code::ClassUnwritable, "cannot be written")
+    } else if outlook.vendors < class.copies as usize || outlook.zones < zones {
+        (Code::ClassDegraded, "is written with reduced redundancy")
+    } else {
+        return None;
+    };
+    let spread = |vendors: u64, in_zones: usize| match zones {
+        0 => count(vendors, "vendor"),
+        _ => format!(
+            "{} in {}",
+            count(vendors, "vendor"),
+            count(in_zones as u64, "zone")
+        ),
+    };
+    let cause = format!(
+        "class {name} {effect}: it needs {}, and {} can accept its data{}",
+        spread(class.copies.into(), zones),
+        spread(outlook.vendors as u64, outlook.zones),
+        excluded(&outlook.left_out),
+    );
+    let next_step = format!(
+        "Bring vendors back, free space, or add vendors that suit the class (`ullage admin invite vendor`). Otherwise \
+         relax the class with `ullage admin class update {name}`."
+    );
+    Some(Finding::new(code, Subject::Class(name.clone()), cause, next_step))
+}
+
+/// Why the other vendors are not eligible, in parentheses.
+fn excluded(left_out: &LeftOut) -> String {
+    let reasons = [
+        (left_out.full, "full"),
+        (left_out.silent, "offline or removed"),
+        (left_out.leaving, "draining or in maintenance"),
+        (left_out.dear, "too expensive"),
+        (left_out.elsewhere, "in other regions"),
+        (left_out.unreliable, "below the minimum availability"),
+        (left_out.device_class, "without the device class"),
+        (left_out.devices, "with too few working devices"),
+    ];
+    let reasons = reasons.iter().filter(|(vendors, _)| *vendors > 0);
+    let reasons: Vec<String> = reasons.map(|(vendors, why)| format!("{vendors} {why}")).collect();
+    match reasons.is_empty() {
+        true => String::new(),
+        false => format!(" ({})", reasons.join(", ")),
+    }
+}
+
+fn space_low(inputs: &Inputs<'_, impl Read>) -> Option<Finding> {
+    let online = inputs
+        .vendors
+        .iter()
+        .filter(|(row, _)| row.state == VendorState::Healthy);
+    let mut rooms = online.flat_map(|(_, rooms)| rooms).peekable();
+    rooms.peek()?;
+    let (mut free, mut capacity) = (0u64, 0u64);
+    for (_, room) in rooms {
+        // Leased space counts as free, because the leader recalls leases before it refuses a write.
+        free = free.saturating_add(
+            room.capacity
+                .saturating_sub(room.taken().saturating_add(room.reserved)),
+        );
+        capacity = capacity.saturating_add(room.capacity);
+    }
+    let percent = (u128::from(free) * 100).checked_div(capacity.into()).unwrap_or(0);
+    (percent < FREE_PERCENT_LOW).then(|| {
+        Finding::new(
+            Code::SpaceLow,
+            Subject::Cluster,
+            format!("only {} ({percent} %) of the online vendors' space is free", in_words(free)),
+            "Add a vendor or a device, free space on the vendors' file systems, or delete objects and old versions.",
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ClassRow, Code, LeftOut, Outlook, evaluate};
+    use ullage_model::fat::rows::Bounds;
+
+    #[test]
+    fn names_the_missing_vendors_and_zones() {
+        let class = ClassRow {
+            name: "WIDE".to_owned(),
+            copies: 3,
+            least: 2,
+            zones: 3,
+            device_class: None,
+            max_price: None,
+            chunk_bytes: 1 << 20,
+            pieces: 1,
+            settings_version: 0,
+            bounds: Bounds::default(),
+        };
+        let outlook = |is_writable, vendors, zones| Outlook {
+            is_writable,
+            vendors,
+            zones,
+            left_out: LeftOut {
+                full: 2,
+                ..LeftOut::default()
+            },
+        };
+        assert_eq!(evaluate(&class, &outlook(true, 3, 3)), None);
+        assert!(
+            evaluate(&class, &outlook(true, 4, 2))
+                .unwrap()
+                .is(Code::ClassDegraded)
+        );
+        let unwritable = evaluate(&class, &outlook(false, 1, 1)).unwrap();
+        assert!(unwritable.is(Code::ClassUnwritable));
+        assert_eq!(
+            unwritable.cause,
+            "class WIDE cannot be written: it needs 3 vendors in 3 zones, and 1 vendor in 1 zone can accept its data (2 full)"
+        );
+    }
+}

@@ -1,0 +1,114 @@
+//! Findings about the redundancy of stored chunks, and about the progress of repair.
+
+use super::Inputs;
+use super::text::{chunks_have, count, time_left};
+use ullage_model::fat::query;
+use ullage_model::fat::rows::{ChunkCounts, MoveReason};
+use ullage_model::health::{Code, Finding, Subject, Unreadable};
+use ullage_model::limits::CHUNK_BYTES_DEFAULT;
+use ullage_model::store::{Read, StoreError};
+
+const RESTORE_ACCESS: &str = "Bring the offline vendors and devices back (`ullage admin vendor list` shows them), and \
+    remove none of them, because they may hold the last copies. `ullage admin fat lost` lists the affected objects.";
+const WATCH_REPAIR: &str = "Repair is automatic. Bring offline vendors and devices back, and take no other vendor \
+    offline until it ends.";
+
+pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
+    let counts = query::chunk_counts(inputs.rows)?;
+    let mut add = |code, cause: String, next_step: &str| {
+        findings.push(Finding::new(code, Subject::Cluster, cause, next_step));
+    };
+    if counts.lost > 0 {
+        let cause = format!("{} no readable copy left", chunks_have(counts.lost));
+        add(Code::DataLost, cause, RESTORE_ACCESS);
+    }
+    if counts.last > 0 {
+        let cause = format!("{} only one copy left", chunks_have(counts.last));
+        add(Code::DataOnLastCopy, cause, WATCH_REPAIR);
+    }
+    let missing = counts.last + counts.degraded;
+    let waiting = waiting(inputs, &counts);
+    if missing > 0 {
+        let progress = match (progress(inputs, missing), &waiting) {
+            (Some(progress), _) => progress,
+            (None, Some(_)) => "repair is blocked".to_owned(),
+            (None, None) => "repair is pending".to_owned(),
+        };
+        let cause = format!("{} too few copies; {progress}", chunks_have(missing));
+        add(Code::DataUnderReplicated, cause, WATCH_REPAIR);
+    }
+    if let Some(reasons) = waiting {
+        let next_step = "If this lasts, add or bring back a vendor that suits the storage class of these chunks, or \
+            relax the class (`ullage admin class list`).";
+        add(
+            Code::RepairBlocked,
+            format!("copies cannot be placed for {reasons}"),
+            next_step,
+        );
+    }
+    if is_scanning(inputs)? {
+        let cause =
+            "copies are being evaluated after a change, so the chunk counts are incomplete".to_owned();
+        add(Code::PlacementScanRunning, cause, "Wait for the scan to end.");
+    }
+    Ok(())
+}
+
+/// The finding for the result of the scan in [`super::scans`].
+pub(super) fn unreadable(Unreadable { chunks, scanning }: Unreadable) -> Option<Finding> {
+    let bound = if scanning { "at least " } else { "" };
+    let cause = format!(
+        "{bound}{} copies only on offline vendors or devices",
+        chunks_have(chunks)
+    );
+    (chunks > 0).then(|| Finding::new(Code::DataUnreadable, Subject::Cluster, cause, RESTORE_ACCESS))
+}
+
+/// Why chunks were skipped in the last pass over the repair queue.
+fn waiting(inputs: &Inputs<'_, impl Read>, counts: &ChunkCounts) -> Option<String> {
+    // The reasons are up to one pass old.
+    if counts.last + counts.degraded + counts.misplaced == 0 {
+        return None;
+    }
+    let moves = inputs.leadership.moves.lock();
+    let reasons = moves.waiting.iter();
+    let reasons: Vec<String> = reasons
+        .map(|(reason, chunks)| format!("{} ({reason})", count(*chunks, "chunk")))
+        .collect();
+    (!reasons.is_empty()).then(|| reasons.join(", "))
+}
+
+/// `None` while no repair is in flight.
+fn progress(inputs: &Inputs<'_, impl Read>, missing: u64) -> Option<String> {
+    let moves = &inputs.leadership.moves;
+    let mut done = moves.done().into_iter();
+    let repairs = done.find(|done| done.why == MoveReason::Repair && done.in_flight > 0)?;
+    let average = repairs
+        .bytes
+        .checked_div(repairs.copies)
+        .unwrap_or(CHUNK_BYTES_DEFAULT);
+    let now = inputs.metad.clock().now();
+    let moves = moves.lock();
+    let rates = inputs
+        .vendors
+        .iter()
+        .map(|(row, _)| moves.tally.rate(row.vendor, now));
+    Some(match time_left(missing.saturating_mul(average), rates.sum()) {
+        Some(time) => format!("they are being re-replicated, {time} left"),
+        None => "they are being re-replicated".to_owned(),
+    })
+}
+
+/// Whether a placement scan runs, or the scan of a vendor that holds copies.
+fn is_scanning(inputs: &Inputs<'_, impl Read>) -> Result<bool, StoreError> {
+    if query::survey(inputs.rows)?.is_some() {
+        return Ok(true);
+    }
+    for (row, rooms) in inputs.vendors {
+        let holds_copies = rooms.iter().any(|(_, room)| room.used > 0);
+        if holds_copies && query::vendor_plan(inputs.rows, row.vendor)?.sweep.is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

@@ -1,0 +1,141 @@
+//! Findings about the metadata nodes, from the leader's Raft heartbeats and from the disk polls in [`super::nodes`].
+
+use super::Inputs;
+use super::text::count;
+use crate::leader::leadership::Leadership;
+use crate::service::Metad;
+use ullage_model::health::{Code, Finding, Subject};
+use ullage_model::store::{Read, StoreError};
+
+/// About thirty Raft heartbeats. The metric `ullage_metad_raft_spare_voters` uses the same timeout.
+const OFFLINE_AFTER_MS: u64 = 5000;
+
+/// A member as the leader sees it.
+#[derive(Debug)]
+struct Node {
+    address: String,
+    is_voter: bool,
+    is_offline: bool,
+    is_full: bool,
+}
+
+/// All members as the leader sees them.
+#[derive(Debug)]
+pub(super) struct Nodes(Vec<Node>);
+
+impl Nodes {
+    pub(super) fn read(metad: &Metad, leadership: &Leadership) -> Self {
+        let state = &leadership.health;
+        let nodes = metad.group.members().members.into_iter().map(|member| Node {
+            is_voter: member.voter,
+            // A new leader has had no response from any node yet.
+            is_offline: member
+                .silent_ms
+                .map_or(state.is_past_warm_up(), |ms| ms >= OFFLINE_AFTER_MS),
+            is_full: match member.node == metad.node() {
+                true => metad.space().is_low(),
+                false => state.is_disk_full(member.node),
+            },
+            // A standalone store has no address.
+            address: match member.address.is_empty() {
+                true => "standalone".to_owned(),
+                false => member.address,
+            },
+        });
+        Self(nodes.collect())
+    }
+
+    fn voters(&self, wanted: impl Fn(&Node) -> bool) -> u64 {
+        self.0.iter().filter(|node| node.is_voter && wanted(node)).count() as u64
+    }
+
+    fn majority(&self) -> u64 {
+        self.voters(|_| true) / 2 + 1
+    }
+
+    /// Whether a quorum can only be formed with a voter whose disk is full.
+    pub(super) fn quorum_needs_full_disk(&self) -> bool {
+        self.voters(|node| node.is_full) > 0
+            && self.voters(|node| !node.is_full && !node.is_offline) < self.majority()
+    }
+
+    /// `leader_is_full`: the leader has not handed over yet, or cannot.
+    fn findings(&self, leader_is_full: bool) -> Vec<Finding> {
+        let mut findings = Vec::new();
+        let (online, majority) = (self.voters(|node| !node.is_offline), self.majority());
+        if online < majority {
+            let voters = count(self.voters(|_| true), "voter");
+            findings.push(Finding::new(
+                Code::MetadataNoQuorum,
+                Subject::Cluster,
+                format!("the metadata service has lost its quorum: {online} of {voters} online"),
+                "Start the metadata nodes that are offline, or restore the network between them.",
+            ));
+        }
+        for node in &self.0 {
+            let address = &node.address;
+            let subject = || Subject::MetadataNode(address.clone());
+            if node.is_voter && node.is_offline {
+                let risk = if online == majority {
+                    "; the store stops if one more fails"
+                } else {
+                    ""
+                };
+                findings.push(Finding::new(
+                    Code::MetadataNodeOffline,
+                    subject(),
+                    format!("metadata node {address} does not respond{risk}"),
+                    "Start the node again. If its disk is lost, start it with an empty data directory.",
+                ));
+            }
+            if node.is_full {
+                let effect = match leader_is_full || self.quorum_needs_full_disk() {
+                    true => "writes are refused, while reads and deletes continue",
+                    false => "writes continue on the other nodes",
+                };
+                findings.push(Finding::new(
+                    Code::MetadataDiskFull,
+                    subject(),
+                    format!("the disk of metadata node {address} is full; {effect}"),
+                    "Enlarge the volume, or delete other files from its file system. Delete nothing in the node's data \
+                     directory.",
+                ));
+            }
+        }
+        findings
+    }
+}
+
+pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
+    let nodes = Nodes::read(inputs.metad, inputs.leadership);
+    findings.extend(nodes.findings(inputs.metad.space().is_low()));
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Node, Nodes};
+
+    /// One voter for each letter: `.` is healthy, `o` is offline, and `f` has a full disk.
+    fn causes(states: &str) -> Vec<String> {
+        let nodes = states.char_indices().map(|(index, state)| Node {
+            address: format!("m{index}"),
+            is_voter: true,
+            is_offline: state == 'o',
+            is_full: state == 'f',
+        });
+        let findings = Nodes(nodes.collect()).findings(false);
+        findings.into_iter().map(|finding| finding.cause).collect()
+    }
+
+    #[test]
+    fn says_what_offline_and_full_nodes_mean_for_the_quorum() {
+        assert!(causes("...").is_empty());
+        assert_eq!(causes("....o"), ["metadata node m4 does not respond"]);
+        assert!(causes(".o.")[0].ends_with("m1 does not respond; the store stops if one more fails"));
+        assert!(causes(".oo")[0].ends_with("lost its quorum: 1 of 3 voters online"));
+        assert!(causes("..f")[0].ends_with("m2 is full; writes continue on the other nodes"));
+        assert!(causes(".ff")[0].contains("m1 is full; writes are refused"));
+        assert!(causes(".fo")[0].contains("m1 is full; writes are refused"));
+    }
+}

@@ -1,0 +1,143 @@
+//! The leader's background task for health. It advances the scans, evaluates health once a second for the metric and for
+//! vendors' heartbeats, and logs findings as they appear and clear.
+//!
+//! A new leader has no reports from vendors or from the other metadata nodes. It publishes nothing until all of them have
+//! reported or its warm-up has ended, because a partial evaluation could call the store healthy.
+
+use super::classes;
+use super::state::lock;
+use crate::error::Error;
+use crate::leader::leadership::Leadership;
+use crate::service::{DEFAULT_CLASS, Metad};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use ullage_model::fat::query;
+use ullage_model::fat::rows::VendorState;
+use ullage_model::health::{Finding, Severity};
+use ullage_model::health_log::FindingLog;
+use ullage_model::store::{Read, StoreError};
+
+const EVALUATION_INTERVAL: Duration = Duration::from_secs(1);
+const WARM_UP_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// A step of a scan is followed by a pause this many times as long, and at least [`STEP_PAUSE_MIN`].
+const STEP_PAUSE_FACTOR: u32 = 3;
+const STEP_PAUSE_MIN: Duration = Duration::from_millis(5);
+/// Vendors and gateways that start together with a new cluster get this long before their absence is logged.
+const LOG_DELAY: Duration = Duration::from_secs(5);
+
+/// Runs until it is dropped.
+pub(super) async fn run(metad: Arc<Metad>) {
+    loop {
+        let leadership = super::next_leadership(&metad).await;
+        let mut log = FindingLog::default();
+        while metad.group.term_led() == Some(leadership.term) {
+            if let Err(error) = round(&metad, &leadership, &mut log).await {
+                tracing::warn!(%error, "cannot evaluate health; retrying");
+                sleep(EVALUATION_INTERVAL).await;
+            }
+        }
+    }
+}
+
+/// Evaluates once, and uses the time until the next evaluation for the scans.
+async fn round(metad: &Arc<Metad>, leadership: &Arc<Leadership>, log: &mut FindingLog) -> Result<(), Error> {
+    let state = &leadership.health;
+    let next_round = Instant::now() + EVALUATION_INTERVAL;
+    let impaired = offload(metad, leadership, |metad, leadership| {
+        classes::impaired(leadership, &metad.stale().snapshot())
+    });
+    let impaired = impaired.await?.into_iter().map(|(class, _)| class);
+    let wanted: Arc<[String]> = impaired.filter(|class| class != DEFAULT_CLASS).collect();
+    let mut is_scanning = step_scans(metad, leadership, &wanted).await?;
+    let report = offload(metad, leadership, |metad, leadership| {
+        let state = metad.stale();
+        let rows = state.snapshot();
+        let is_warm = is_warm(metad, leadership, &rows)?;
+        is_warm
+            .then(|| metad.evaluate_health(leadership, &rows))
+            .transpose()
+    });
+    let Some(report) = report.await? else {
+        sleep(WARM_UP_POLL_INTERVAL).await;
+        return Ok(());
+    };
+    if state.began.elapsed() >= LOG_DELAY {
+        log_changes(log, &report.findings, state.began.elapsed());
+    }
+    state.report.send_replace(Some(Arc::new(report)));
+    while is_scanning && Instant::now() < next_round {
+        let began = Instant::now();
+        is_scanning = step_scans(metad, leadership, &wanted).await?;
+        sleep((began.elapsed() * STEP_PAUSE_FACTOR).max(STEP_PAUSE_MIN)).await;
+    }
+    tokio::time::sleep_until(next_round).await;
+    Ok(())
+}
+
+async fn offload<T: Send + 'static>(
+    metad: &Arc<Metad>,
+    leadership: &Arc<Leadership>,
+    work: impl FnOnce(&Metad, &Leadership) -> Result<T, StoreError> + Send + 'static,
+) -> Result<T, Error> {
+    let (node, leadership) = (Arc::clone(metad), Arc::clone(leadership));
+    Ok(metad.offload(move || work(&node, &leadership)).await??)
+}
+
+/// Returns whether another step is due. Each scan works on a copy, so that a status request never waits for a step.
+async fn step_scans(
+    metad: &Arc<Metad>,
+    leadership: &Arc<Leadership>,
+    wanted: &Arc<[String]>,
+) -> Result<bool, Error> {
+    let wanted = Arc::clone(wanted);
+    let step = offload(metad, leadership, move |metad, leadership| {
+        let (state, health) = (metad.stale(), &leadership.health);
+        let rows = state.snapshot();
+        let mut unreadable = lock(&health.unreadable).clone();
+        let counts = unreadable.step(&rows)?;
+        *lock(&health.unreadable) = unreadable;
+        let mut classes = lock(&health.classes).clone();
+        let searches = classes.step(&rows, &wanted)?;
+        *lock(&health.classes) = classes;
+        Ok(counts || searches)
+    });
+    step.await
+}
+
+fn is_warm(metad: &Metad, leadership: &Leadership, rows: &impl Read) -> Result<bool, StoreError> {
+    let state = &leadership.health;
+    if state.last_report().is_some() || state.is_past_warm_up() {
+        return Ok(true);
+    }
+    let members = metad.group.members().members;
+    let vendors = query::vendor_rows(rows)?;
+    let mut online = vendors.iter().filter(|row| row.state == VendorState::Healthy);
+    Ok(lock(&state.full_disks).is_some()
+        && members
+            .iter()
+            .all(|member| !member.voter || member.silent_ms.is_some())
+        && online.all(|row| leadership.soft.vendor(row.vendor).is_some()))
+}
+
+fn log_changes(log: &mut FindingLog, findings: &[Finding], now: Duration) {
+    let changes = log.update(findings, now);
+    for Finding {
+        code,
+        severity,
+        cause,
+        next_step,
+        ..
+    } in changes.appeared
+    {
+        match severity {
+            Severity::Info => tracing::info!(code, cause, next_step, "health finding"),
+            Severity::Warning | Severity::Critical => {
+                tracing::warn!(code, cause, next_step, "health finding")
+            }
+        }
+    }
+    for Finding { code, cause, .. } in changes.cleared {
+        tracing::info!(code, cause, "health finding cleared");
+    }
+}

@@ -1,0 +1,150 @@
+//! Keeps the leadership off full disks, and detects a lost quorum on every node.
+//!
+//! Only the leader's disk decides whether a write is admitted, so a leader with a full disk hands over to a voter that has
+//! space. The leader polls the other nodes' disks for this and for the findings. A follower with a full disk starts no
+//! election unless the group has stalled without it: it may be the only node that can win, and a full leader still serves
+//! reads and deletes.
+//!
+//! The leader commits a clock tick about once a second. A node whose applied index stands still therefore has reason to
+//! doubt the quorum, and only then sends a request to confirm it.
+
+use super::metadata::Nodes;
+use super::state::lock;
+use crate::http::{DISK, FORWARD_LANE};
+use crate::leader::leadership::Leadership;
+use crate::service::Metad;
+use futures::future::join_all;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use ullage_model::wire::members::{Member, MembersReply};
+use ullage_model::wire::metad::{Done, MetadError};
+use ullage_transport::client::{CallError, Target};
+use ullage_transport::identity::{Expect, Identity};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_TIMEOUT: Duration = Duration::from_secs(2);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
+const HAND_OVER_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// Without an applied entry for this long, a node with a full disk takes part in elections again.
+const STALLED_AFTER: Duration = Duration::from_secs(3);
+/// Without an applied entry or a confirmed read for this long, a node reports that there is no quorum.
+const NO_QUORUM_AFTER: Duration = Duration::from_secs(6);
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
+/// A leader to which a majority has responded this recently needs no confirmation to be listed.
+const RECENT_MS: u64 = 1000;
+
+/// Runs on every node until it is dropped.
+pub(super) async fn watch_quorum(metad: Arc<Metad>) {
+    let (mut applied, mut progressed) = (metad.group.applied_index(), Instant::now());
+    loop {
+        sleep(POLL_INTERVAL).await;
+        let before = std::mem::replace(&mut applied, metad.group.applied_index());
+        let is_doubtful = progressed.elapsed() >= STALLED_AFTER;
+        if applied != before || (is_doubtful && metad.group.read_index(CONFIRM_TIMEOUT).await.is_ok()) {
+            progressed = Instant::now();
+        }
+        let stalled = progressed.elapsed();
+        metad
+            .lacks_quorum
+            .store(stalled >= NO_QUORUM_AFTER, Ordering::Relaxed);
+        metad
+            .group
+            .allow_elections(!metad.space().is_low() || stalled >= STALLED_AFTER);
+    }
+}
+
+/// Polls the other nodes' disks while this node leads. Runs until it is dropped.
+pub(super) async fn watch_disks(metad: Arc<Metad>) {
+    loop {
+        let leadership = super::next_leadership(&metad).await;
+        let mut next_attempt = Instant::now();
+        while metad.group.term_led() == Some(leadership.term) {
+            let successor = poll_disks(&metad, &leadership).await;
+            if let Some(Member { node, address, .. }) = successor
+                && metad.space().is_low()
+                && Instant::now() >= next_attempt
+            {
+                tracing::warn!(
+                    to = address,
+                    "this node's disk is full; handing over the leadership"
+                );
+                match metad.group.hand_over(Some(node), HAND_OVER_TIMEOUT).await {
+                    Ok(_) => break,
+                    Err(error) => {
+                        tracing::warn!(%error, to = address, "cannot hand over the leadership; retrying")
+                    }
+                }
+                next_attempt = Instant::now() + HAND_OVER_RETRY_INTERVAL;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// Records whose disks are full. Returns the voter with the longest log among those that report space.
+async fn poll_disks(metad: &Metad, leadership: &Leadership) -> Option<Member> {
+    let state = &leadership.health;
+    let mut others = metad.group.members().members;
+    others.retain(|member| member.node != metad.node() && metad.space().matters());
+    let responses = join_all(others.iter().map(|member| is_disk_full(metad, member))).await;
+    let polled: Vec<(Member, Option<bool>)> = others.into_iter().zip(responses).collect();
+    // A node that does not respond keeps its last state: its full disk may be what stopped it.
+    let full = polled
+        .iter()
+        .filter(|(member, is_full)| is_full.unwrap_or_else(|| state.is_disk_full(member.node)));
+    let full: BTreeSet<u64> = full.map(|(member, _)| member.node).collect();
+    let is_any_full = !full.is_empty();
+    *lock(&state.full_disks) = Some(full);
+    // The leader's own disk is checked for each write, without the delay of a poll.
+    let refuses = !metad.space().is_low() && Nodes::read(metad, leadership).quorum_needs_full_disk();
+    state.quorum_needs_full_disk.store(refuses, Ordering::Relaxed);
+    let candidates = polled
+        .into_iter()
+        .filter(|(member, is_full)| member.voter && *is_full == Some(false));
+    let best = candidates
+        .map(|(member, _)| member)
+        .max_by_key(|member| member.matched_index);
+    *lock(&state.successor) = best.as_ref().filter(|_| is_any_full).map(|member| member.node);
+    best
+}
+
+/// `None` if the node does not respond, or runs a release without this route.
+async fn is_disk_full(metad: &Metad, member: &Member) -> Option<bool> {
+    let target = Target {
+        address: member.address.clone(),
+        expect: Expect::Exactly(Identity::Metad(member.node)),
+        lane: FORWARD_LANE,
+    };
+    match metad
+        .client()?
+        .call::<_, Done, MetadError>(&target, DISK, &Done, POLL_TIMEOUT)
+        .await
+    {
+        Ok(Done) => Some(false),
+        Err(CallError::Application(MetadError::NoRoom(_))) => Some(true),
+        Err(error) => {
+            tracing::debug!(%error, node = member.address, "cannot poll the disk of a metadata node");
+            None
+        }
+    }
+}
+
+impl Metad {
+    /// The members, with no leader marked unless a majority follows one. Raft's leader keeps its role when it loses the
+    /// quorum, and followers remember a leader that has died.
+    pub(crate) async fn members_with_confirmed_leader(&self) -> MembersReply {
+        let mut reply = self.group.members();
+        let voters = || reply.members.iter().filter(|member| member.voter);
+        let recent = voters().filter(|member| member.silent_ms.is_some_and(|ms| ms < RECENT_MS));
+        let is_followed = 2 * recent.count() > voters().count();
+        if !is_followed && self.group.read_index(CONFIRM_TIMEOUT).await.is_err() {
+            for member in &mut reply.members {
+                member.leads = false;
+            }
+        }
+        reply
+    }
+}

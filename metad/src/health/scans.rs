@@ -1,0 +1,141 @@
+//! The two questions about health that need more than a few rows: how many chunks are unreadable, and whether a class
+//! that cannot be written is in use. The leader's monitor advances each scan in bounded steps, and the checks read the
+//! results. Neither scan reads anything while the store is healthy.
+//!
+//! Deletes, writes and repairs outdate a result, so a scan repeats for as long as it is needed.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::Instant;
+use ullage_model::fat::offline::{Offline, Position};
+use ullage_model::health::Unreadable;
+use ullage_model::namespace::class_usage::{self, Evidence};
+use ullage_model::store::{Read, StoreError};
+
+const ROWS_PER_STEP: usize = 2000;
+/// The pause after a pass is this many times as long as the pass, and at least [`PAUSE_MIN`].
+const PAUSE_FACTOR: u32 = 4;
+const PAUSE_MIN: Duration = Duration::from_secs(2);
+
+/// When passes of a scan run.
+#[derive(Clone, Copy, Debug, Default)]
+struct Schedule {
+    pass_began: Option<Instant>,
+    paused_until: Option<Instant>,
+}
+
+impl Schedule {
+    /// Whether a step is due. Begins a pass if none is running.
+    fn begin_step(&mut self) -> bool {
+        let now = Instant::now();
+        let is_due = self.paused_until.is_none_or(|until| now >= until);
+        if is_due {
+            self.pass_began.get_or_insert(now);
+        }
+        is_due
+    }
+
+    fn end_pass(&mut self) {
+        let took = self
+            .pass_began
+            .take()
+            .map_or(Duration::ZERO, |began| began.elapsed());
+        self.paused_until = Some(Instant::now() + (took * PAUSE_FACTOR).max(PAUSE_MIN));
+    }
+}
+
+/// Counts the chunks whose copies are all offline, by reading the copies of the offline vendors only.
+#[derive(Clone, Debug, Default)]
+pub(super) struct UnreadableScan {
+    offline: Offline,
+    schedule: Schedule,
+    position: Position,
+    /// In the running pass.
+    counted: u64,
+    /// In the last complete pass.
+    total: Option<u64>,
+}
+
+impl UnreadableScan {
+    /// Returns whether another step is due.
+    pub(super) fn step(&mut self, rows: &impl Read) -> Result<bool, StoreError> {
+        let offline = Offline::read(rows)?;
+        if offline != self.offline {
+            *self = Self {
+                offline,
+                ..Self::default()
+            };
+        }
+        if self.offline.is_empty() || !self.schedule.begin_step() {
+            return Ok(false);
+        }
+        let (chunks, next) = self
+            .offline
+            .count_unreadable(rows, self.position, ROWS_PER_STEP)?;
+        self.counted += chunks;
+        self.position = next.unwrap_or_default();
+        if next.is_none() {
+            self.total = Some(std::mem::take(&mut self.counted));
+            self.schedule.end_pass();
+        }
+        Ok(next.is_some())
+    }
+
+    /// What is known for the vendors and devices that are `offline` now.
+    pub(super) fn result(&self, offline: &Offline) -> Unreadable {
+        match self.total {
+            _ if offline.is_empty() => Unreadable::default(),
+            _ if *offline != self.offline => Unreadable {
+                chunks: 0,
+                scanning: true,
+            },
+            None => Unreadable {
+                chunks: self.counted,
+                scanning: true,
+            },
+            Some(total) => Unreadable {
+                chunks: total.max(self.counted),
+                scanning: false,
+            },
+        }
+    }
+}
+
+/// Searches for evidence that classes are in use.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ClassSearch {
+    found: BTreeMap<String, Evidence>,
+    schedule: Schedule,
+    position: Option<Evidence>,
+}
+
+impl ClassSearch {
+    pub(super) fn evidence(&self, class: &str) -> Option<Evidence> {
+        self.found.get(class).cloned()
+    }
+
+    /// Continues the search if one of the `wanted` classes has no valid evidence. Returns whether another step is due.
+    pub(super) fn step(&mut self, rows: &impl Read, wanted: &[String]) -> Result<bool, StoreError> {
+        for class in wanted {
+            if let Some(evidence) = self.found.get(class)
+                && !evidence.uses(rows, class)?
+            {
+                self.found.remove(class);
+                // The class was in use a moment ago and probably still is, so its finding must not lapse.
+                self.schedule = Schedule::default();
+            }
+        }
+        if wanted.iter().all(|class| self.found.contains_key(class)) {
+            (self.schedule, self.position) = (Schedule::default(), None);
+            return Ok(false);
+        }
+        if !self.schedule.begin_step() {
+            return Ok(false);
+        }
+        self.position = class_usage::search(rows, self.position.as_ref(), ROWS_PER_STEP, &mut self.found)?;
+        if self.position.is_none() {
+            self.schedule.end_pass();
+        }
+        Ok(self.position.is_some())
+    }
+}

@@ -1,0 +1,108 @@
+//! Findings about gateways and the work that they do, and about backups and restores.
+
+use super::Inputs;
+use super::text::duration;
+use ullage_model::fat::query;
+use ullage_model::fat::rows::{SessionRow, SessionState, VendorState};
+use ullage_model::health::{Code, Finding, Subject};
+use ullage_model::limits::{MOVER_INSTANCE, SESSION_MS};
+use ullage_model::namespace::{outbox, reports};
+use ullage_model::store::{Read, StoreError};
+use ullage_model::units::in_words;
+
+/// A gateway renews its session three times per `SESSION_MS`. One that has missed two renewals has stopped.
+const GATEWAY_SILENT_MS: u64 = SESSION_MS * 5 / 6;
+/// A day, and two hours for a nightly backup to finish. The alert `UllageBackupOld` has the same threshold.
+const BACKUP_OLD_MS: u64 = 26 * 3_600_000;
+
+pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
+    findings.extend(no_gateway(inputs.rows)?);
+    findings.extend(backup(inputs)?);
+    findings.extend(quarantined(inputs));
+    deliveries(inputs.rows, findings)?;
+    for (bucket, id, reason) in reports::backlog(inputs.rows, inputs.metad.clock().wall())?.failures {
+        findings.push(Finding::new(
+            Code::InventoryFailing,
+            Subject::Target(format!("{bucket}/{id}")),
+            format!("inventory {bucket}/{id} failed: {reason}"),
+            "Check its destination bucket and that bucket's policy. The inventory is retried automatically.",
+        ));
+    }
+    Ok(())
+}
+
+fn no_gateway(rows: &impl Read) -> Result<Option<Finding>, StoreError> {
+    let now = query::cluster_time(rows)?;
+    let is_serving = |session: &SessionRow| {
+        session.state == SessionState::Live
+            && session.instance != MOVER_INSTANCE
+            && now.since(session.renewed) < GATEWAY_SILENT_MS
+    };
+    Ok((!query::sessions(rows)?.iter().any(is_serving)).then(|| {
+        Finding::new(
+            Code::NoGateway,
+            Subject::Cluster,
+            "no gateway is connected to the metadata service, so no S3 request is served",
+            "Start a gateway. If one is running, check its log and its connection to the metadata nodes.",
+        )
+    }))
+}
+
+fn backup(inputs: &Inputs<'_, impl Read>) -> Result<Option<Finding>, StoreError> {
+    let now = inputs.metad.clock().wall();
+    let (code, cause) = match query::backup_time(inputs.rows)?.map(|time| now.0.saturating_sub(time.0)) {
+        None => (
+            Code::BackupMissing,
+            "the metadata have never been backed up".to_owned(),
+        ),
+        Some(age_ms) if age_ms > BACKUP_OLD_MS => {
+            let age = duration(age_ms / 1000);
+            (
+                Code::BackupOld,
+                format!("the last backup of the metadata is {age} old"),
+            )
+        }
+        Some(_) => return Ok(None),
+    };
+    let next_step = "Run `ullage admin backup DIRECTORY --keep 14` every night, with a directory that does not fail \
+        together with the metadata nodes.";
+    Ok(Some(Finding::new(code, Subject::Cluster, cause, next_step)))
+}
+
+fn quarantined(inputs: &Inputs<'_, impl Read>) -> Option<Finding> {
+    let admitted = inputs
+        .vendors
+        .iter()
+        .filter(|(row, _)| row.state != VendorState::Revoked);
+    let reports = admitted.filter_map(|(row, _)| inputs.leadership.soft.vendor(row.vendor));
+    let bytes = reports.fold(0u64, |sum, seen| sum.saturating_add(seen.quarantined.bytes));
+    (bytes > 0).then(|| {
+        Finding::new(
+            Code::CopiesQuarantined,
+            Subject::Cluster,
+            format!("{} of copies have been quarantined since a restore", in_words(bytes)),
+            "When you are sure that no newer backup will be restored, run `ullage admin vendor erase-quarantined`.",
+        )
+    })
+}
+
+fn deliveries(rows: &impl Read, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
+    for outbox::Target { row, queue, .. } in outbox::targets(rows)? {
+        let name = row.name;
+        let cause = match queue.error {
+            _ if queue.is_removed || queue.waiting == 0 => continue,
+            _ if queue.waiting >= row.queue_limit => format!("the queue of target {name} is full"),
+            Some(error) => format!("deliveries to target {name} fail: {error}"),
+            None => continue,
+        };
+        let next_step = "Check that the target is running and accepts its credentials. `ullage admin target list` shows \
+            its queue and its last error.";
+        findings.push(Finding::new(
+            Code::DeliveryFailing,
+            Subject::Target(name),
+            cause,
+            next_step,
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,105 @@
+//! What a leader remembers about health. It is lost with the leadership, and the next leader collects it again.
+
+use super::scans::{ClassSearch, UnreadableScan};
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::Instant;
+use ullage_model::fat::offline::Offline;
+use ullage_model::health::{Finding, HealthReport, Unreadable};
+use ullage_model::ids::VendorId;
+use ullage_model::store::{Read, StoreError};
+
+/// How long a new leader waits for vendors and metadata nodes to report before it evaluates health without them. It is
+/// half of a gateway's timeout for a status request.
+const WARM_UP: Duration = Duration::from_secs(3);
+
+#[derive(Debug)]
+pub(crate) struct HealthState {
+    pub(super) began: Instant,
+    /// The last periodic evaluation; `None` during the warm-up.
+    pub(super) report: watch::Sender<Option<Arc<HealthReport>>>,
+    pub(super) unreadable: Mutex<UnreadableScan>,
+    pub(super) classes: Mutex<ClassSearch>,
+    /// The other nodes whose disks are full; `None` before the first poll.
+    pub(super) full_disks: Mutex<Option<BTreeSet<u64>>>,
+    pub(super) quorum_needs_full_disk: AtomicBool,
+    /// See [`HealthState::successor`].
+    pub(super) successor: Mutex<Option<u64>>,
+}
+
+impl Default for HealthState {
+    fn default() -> Self {
+        Self {
+            began: Instant::now(),
+            report: watch::Sender::new(None),
+            unreadable: Mutex::default(),
+            classes: Mutex::default(),
+            full_disks: Mutex::default(),
+            successor: Mutex::default(),
+            quorum_needs_full_disk: AtomicBool::new(false),
+        }
+    }
+}
+
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl HealthState {
+    pub(super) fn is_past_warm_up(&self) -> bool {
+        self.began.elapsed() >= WARM_UP
+    }
+
+    /// Waits until this leader knows enough to evaluate health, for at most [`WARM_UP`] from its election.
+    pub(crate) async fn warmed_up(&self) {
+        let mut report = self.report.subscribe();
+        tokio::select! {
+            biased;
+            _ = report.wait_for(Option::is_some) => {}
+            () = tokio::time::sleep_until(self.began + WARM_UP) => {}
+        }
+    }
+
+    pub(super) fn last_report(&self) -> Option<Arc<HealthReport>> {
+        self.report.borrow().clone()
+    }
+
+    /// The findings of the last periodic evaluation about `vendor` and its devices.
+    pub(crate) fn findings_about(&self, vendor: VendorId) -> Vec<Finding> {
+        let report = self.last_report();
+        let findings = report.iter().flat_map(|report| &report.findings);
+        findings
+            .filter(|finding| finding.subject.vendor() == Some(vendor))
+            .cloned()
+            .collect()
+    }
+
+    /// Whether new data must be refused, because it could only be committed with a follower whose disk is full.
+    pub(crate) fn refuses_data(&self) -> bool {
+        self.quorum_needs_full_disk.load(Ordering::Relaxed)
+    }
+
+    /// The voter to hand over to while another follower's disk is full.
+    pub(crate) fn successor(&self) -> Option<u64> {
+        *lock(&self.successor)
+    }
+
+    pub(super) fn is_disk_full(&self, node: u64) -> bool {
+        lock(&self.full_disks)
+            .as_ref()
+            .is_some_and(|full| full.contains(&node))
+    }
+
+    pub(super) fn unreadable(&self, rows: &impl Read) -> Result<Unreadable, StoreError> {
+        let offline = Offline::read(rows)?;
+        Ok(lock(&self.unreadable).result(&offline))
+    }
+
+    pub(super) fn is_class_in_use(&self, rows: &impl Read, class: &str) -> Result<bool, StoreError> {
+        let evidence = lock(&self.classes).evidence(class);
+        evidence.map_or(Ok(false), |evidence| evidence.uses(rows, class))
+    }
+}

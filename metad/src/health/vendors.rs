@@ -1,0 +1,110 @@
+//! Findings about the state of vendors and their devices. They come from the FAT, so a leader change does not affect them.
+
+use super::Inputs;
+use super::text::duration;
+use ullage_model::cluster_time::ClusterTime;
+use ullage_model::fat::query;
+use ullage_model::fat::rows::{StandingRow, VendorPlan, VendorRow, VendorState};
+use ullage_model::health::{Code, Finding, Subject};
+use ullage_model::store::{Read, StoreError};
+use ullage_model::wire::agent::DeviceState;
+
+pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
+    let now = query::cluster_time(inputs.rows)?;
+    for (row, rooms) in inputs.vendors {
+        if row.state == VendorState::Revoked {
+            continue;
+        }
+        let plan = query::vendor_plan(inputs.rows, row.vendor)?;
+        audits(row, &query::standing(inputs.rows, row.vendor)?, findings);
+        if plan.drain.is_some() && rooms.iter().all(|(_, room)| room.used == 0 && room.leased == 0) {
+            let name = &row.name;
+            let next_step = format!("Stop its agent, and run `ullage admin vendor remove {name}`.");
+            findings.push(about(row, Code::VendorDrained, "is drained and empty", next_step));
+        } else if row.state == VendorState::Healthy {
+            devices(row, findings);
+        } else {
+            findings.push(offline(row, &plan, now));
+        }
+    }
+    Ok(())
+}
+
+fn about(row: &VendorRow, code: Code, predicate: &str, next_step: String) -> Finding {
+    let subject = Subject::Vendor(row.vendor, row.name.clone());
+    Finding::new(
+        code,
+        subject,
+        format!("vendor {} {predicate}", row.name),
+        next_step,
+    )
+}
+
+fn offline(row: &VendorRow, plan: &VendorPlan, now: ClusterTime) -> Finding {
+    let name = &row.name;
+    let restart = format!(
+        "Start its agent or its server. If it is gone for good, run `ullage admin vendor remove {name}`, unless \
+         `ullage admin fat lost` lists objects."
+    );
+    if plan.given_up {
+        let predicate = "was declared lost, so its chunks are re-replicated to other vendors";
+        return about(row, Code::VendorLost, predicate, restart);
+    }
+    if let Some(maintenance) = plan.maintenance.filter(|_| plan.in_maintenance(now)) {
+        let left = duration(maintenance.until.since(now) / 1000);
+        let predicate = format!("is offline for planned maintenance, which ends in {left}");
+        let next_step = format!(
+            "Start it again when the work is done. Its chunks are not re-replicated until the maintenance ends or you run \
+             `ullage admin vendor cancel {name}`."
+        );
+        return about(row, Code::VendorInMaintenance, &predicate, next_step);
+    }
+    about(
+        row,
+        Code::VendorOffline,
+        "is offline: it sends no heartbeats",
+        restart,
+    )
+}
+
+fn audits(row: &VendorRow, standing: &StandingRow, findings: &mut Vec<Finding>) {
+    let name = &row.name;
+    if standing.distrusted.is_some() {
+        let next_step = format!(
+            "Check its disks (`ullage admin vendor audits` shows the failures). Its copies are moved to other vendors \
+             where the classes allow it. When it is empty, run `ullage admin vendor remove {name}`."
+        );
+        findings.push(about(
+            row,
+            Code::VendorDistrusted,
+            "failed repeated storage audits",
+            next_step,
+        ));
+    }
+    if standing.no_part.is_some() {
+        let next_step = "Upgrade its agent.".to_owned();
+        findings.push(about(
+            row,
+            Code::VendorNotAudited,
+            "does not respond to storage audits",
+            next_step,
+        ));
+    }
+}
+
+fn devices(row: &VendorRow, findings: &mut Vec<Finding>) {
+    for device in &row.devices {
+        let state = match device.state {
+            DeviceState::Healthy => continue,
+            DeviceState::ReadOnly => "accepts no writes",
+            DeviceState::Gone => "is missing or unresponsive",
+        };
+        findings.push(Finding::new(
+            Code::DeviceFailed,
+            Subject::Device(row.vendor, row.name.clone(), device.device),
+            format!("device {} of vendor {} {state}", device.device.0, row.name),
+            "Check the disk, its mount and the agent's log. To replace the device, configure an empty directory at \
+             another path and send the agent SIGHUP.",
+        ));
+    }
+}

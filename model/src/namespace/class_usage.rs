@@ -1,0 +1,103 @@
+//! Which storage classes are in use: those that hold a chunk, and those that a bucket's lifecycle rules move objects to.
+//!
+//! No row counts chunks by class, so the answer needs a search, which runs in bounded steps. The search returns one row as
+//! evidence for each class. A single read then shows whether the class is still in use.
+
+use crate::fat::query::scan_rows;
+use crate::fat::rows::{Health, StoredChunk};
+use crate::namespace::lifecycle::{BucketLifecycle, RULES};
+use crate::step::ReadRows;
+use crate::store::{Column, KeyRange, Read, StoreError};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::ops::{Bound, ControlFlow};
+
+/// A row that may use a class, by its key. It is also the position of a search.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Evidence {
+    /// The lifecycle rules of a bucket.
+    Rules(Bytes),
+    /// A chunk.
+    Chunk(Bytes),
+}
+
+impl Evidence {
+    /// Whether the row still uses `class`.
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub fn uses(&self, rows: &impl Read, class: &str) -> Result<bool, StoreError> {
+        Ok(match self {
+            Self::Rules(key) => {
+                let rules: Option<BucketLifecycle> = rows.row(Column::Buckets, key)?;
+                rules.is_some_and(|rules| destinations(&rules).any(|name| name == class))
+            }
+            Self::Chunk(key) => {
+                let chunk: Option<StoredChunk> = rows.row(Column::Chunks, key)?;
+                chunk.is_some_and(|chunk| chunk.class == class && chunk.health != Health::Released)
+            }
+        })
+    }
+}
+
+fn destinations(lifecycle: &BucketLifecycle) -> impl Iterator<Item = &String> {
+    let enabled = lifecycle.rules.iter().filter(|rule| rule.enabled);
+    enabled.flat_map(|rule| {
+        let current = rule.transitions.iter().map(|(_, class)| class);
+        current.chain(rule.noncurrent_transitions.iter().map(|(_, class)| class))
+    })
+}
+
+/// Reads about `limit` rows and rules after `after`, and adds the classes that they use to `found`. Returns where to
+/// continue, or `None` at the end.
+///
+/// # Errors
+/// When the store fails.
+pub fn search(
+    rows: &impl Read,
+    after: Option<&Evidence>,
+    limit: usize,
+    found: &mut BTreeMap<String, Evidence>,
+) -> Result<Option<Evidence>, StoreError> {
+    let (mut left, mut next) = (limit, None);
+    let mut spend = |cost: usize, position: &dyn Fn() -> Evidence| {
+        left = left.saturating_sub(cost);
+        if left > 0 {
+            return ControlFlow::Continue(());
+        }
+        next = Some(position());
+        ControlFlow::Break(())
+    };
+    let (mut rules, mut chunks) = (Some(KeyRange::prefix(RULES)), KeyRange::all());
+    match after {
+        None => {}
+        Some(Evidence::Rules(key)) => rules = rules.map(|range| range.from(Bound::Excluded(key.clone()))),
+        Some(Evidence::Chunk(key)) => (rules, chunks) = (None, chunks.from(Bound::Excluded(key.clone()))),
+    }
+    let mut flow = ControlFlow::Continue(());
+    if let Some(range) = rules {
+        scan_rows(
+            rows,
+            Column::Buckets,
+            &range,
+            |key, lifecycle: BucketLifecycle| {
+                let evidence = || Evidence::Rules(Bytes::copy_from_slice(key));
+                for class in destinations(&lifecycle) {
+                    found.insert(class.clone(), evidence());
+                }
+                flow = spend(lifecycle.rules.len().max(1), &evidence);
+                Ok(flow)
+            },
+        )?;
+    }
+    if flow.is_continue() {
+        scan_rows(rows, Column::Chunks, &chunks, |key, chunk: StoredChunk| {
+            let evidence = || Evidence::Chunk(Bytes::copy_from_slice(key));
+            if chunk.health != Health::Released {
+                found.entry(chunk.class).or_insert_with(evidence);
+            }
+            Ok(spend(1, &evidence))
+        })?;
+    }
+    Ok(next)
+}
