@@ -4,14 +4,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { episodesOf, RECENT_S, recentArrows } from "../src/cluster/map/history";
 import { CELLS_MAX, placementOf } from "../src/cluster/map/placement";
-import { findingsOf, verdictOf } from "../src/cluster/overview/findings";
+import { commandOf, verdictOf } from "../src/cluster/overview/findings";
 import { NO_RATES, withAnswer } from "../src/cluster/overview/rates";
 import { timeLeftMs } from "../src/cluster/progress";
-import type { Chunk, Status, Vendor, VendorUpkeep } from "../src/cluster/types";
+import type { Chunk, Finding, Status, Vendor, VendorUpkeep } from "../src/cluster/types";
 import { joinCommand, type NewVendor } from "../src/cluster/vendors/joinCommand";
 
 const ROOM = { used: 10, leased: 0, reserved: 0, erasing: 0, free: 90, capacity: 100 };
-const CHUNKS = { full: 5, degraded: 0, last: 0, lost: 0, moving: 0 };
+const CHUNKS = { full: 5, degraded: 0, last: 0, lost: 0, moving: 0, unreadable: 0 };
 const STATUS: Status = { healthy: true, room: ROOM, chunks: CHUNKS, last_backup: "1970-01-01T00:00:00Z" };
 const OAK: Vendor = {
   vendor: 1,
@@ -106,28 +106,30 @@ test("the time left counts a drain's bytes once, and is not told while chunks wa
   assert.equal(timeLeftMs({ ...status, vendors: [] }), undefined);
 });
 
-test("the verdict is healthy only if nothing needs an operator", () => {
-  const verdict = (changes: Partial<Status>, vendors = [OAK], now = 0) => {
-    const status = { ...STATUS, ...changes };
-    return verdictOf(status, findingsOf(status, vendors, [], now)).title;
-  };
+const ADVICE: Finding = {
+  code: "backup_missing",
+  severity: "info",
+  unhealthy: false,
+  subject: { kind: "cluster", name: "" },
+  cause: "",
+  next_step: "Run `ullage admin backup DIRECTORY --keep 14` every night.",
+};
+
+test("the verdict is healthy only if no finding needs an operator", () => {
+  const verdict = (changes: Partial<Status>, finding: Partial<Finding> = {}) =>
+    verdictOf({ ...STATUS, findings: [{ ...ADVICE, ...finding }], ...changes }).title;
   assert.equal(verdict({}), "Healthy");
   assert.equal(verdict({ healthy: undefined }), "State unknown");
   assert.equal(verdict({ healthy: false, checking: true }), "Checking copies");
-  assert.equal(verdict({ room: { ...ROOM, free: 14 } }), "Needs attention");
-  assert.equal(verdict({ outbox: { failing: ["hook"], full: [] } }), "Needs attention");
-  assert.equal(verdict({}, []), "Needs attention");
-  assert.equal(verdict({}, [{ ...OAK, state: "dead", plan: "given up" }]), "Needs attention");
-  assert.equal(verdict({}, [OAK], 27 * 3_600_000), "Needs attention");
+  assert.equal(verdict({}, { code: "of_a_later_release", severity: "warning" }), "Needs attention");
+  assert.equal(verdict({ healthy: false }, { code: "vendor_offline", severity: "warning" }), "At risk");
+  assert.equal(verdict({ healthy: false }, { code: "data_unreadable" }), "Data cannot be read");
 });
 
-test("removing a silent vendor is not advised while chunks are unreadable", () => {
-  const advice = (lost: number) =>
-    findingsOf({ ...STATUS, chunks: { ...CHUNKS, lost } }, [{ ...OAK, state: "dead" }], [], 0)
-      .map((it) => it.advice)
-      .join();
-  assert.match(advice(0), /remove it/);
-  assert.doesNotMatch(advice(1), /remove it/);
+test("no command that contains a vendor's text is offered for pasting", () => {
+  assert.equal(commandOf(ADVICE), "ullage admin backup DIRECTORY --keep 14");
+  assert.equal(commandOf({ ...ADVICE, next_step: "Run `ullage admin vendor remove $(id)`." }), undefined);
+  assert.equal(commandOf({ ...ADVICE, subject: { kind: "vendor", name: "oak" } }), undefined);
 });
 
 test("the command to join takes addresses as people write them, and refuses what cannot work", () => {

@@ -250,9 +250,10 @@ test("a vendor dies while one watches; once it is removed, its copies are seen t
     await map.getByText(/\d+ short of a copy/).waitFor();
     await tile(map, victim).filter({ hasText: "unreadable here" }).waitFor();
 
-    await activate(
-      page.getByRole("heading", { name: "Not answering" }).locator(`a[href="#/vendors/${victim.vendor}"]`),
-    );
+    const link = page.locator(`[data-code=vendor_offline] a[href="#/vendors/${victim.vendor}"]`);
+    await link.waitFor();
+    assert.equal(await page.locator("main :is(img, script)").count(), 0);
+    await activate(link);
     await activate(button(page, "Remove"));
     assert.ok(await button(page, "Remove for good").isDisabled());
     await page.getByLabel("to confirm").fill(/^\w+$/.test(victim.name) ? victim.name : "remove");
@@ -270,14 +271,19 @@ test("a vendor dies while one watches; once it is removed, its copies are seen t
     await heading(page, "Healthy").waitFor();
   }));
 
-test("the overview names a silent metadata node, and keeps no old verdict when the gateway is gone", () =>
+test("the overview names an offline metadata node, reports a lost quorum, and keeps no old verdict when the gateway is gone", () =>
   visit(cluster, "#/overview", async (page) => {
     await stopLoad();
     const { members } = await ask<{ members: MetadataNode[] }>("metad");
     const { address } = members.find((it) => !it.leads) ?? assert.fail("no node follows");
     await cluster.kill(address);
-    await heading(page, `The metadata node at ${address} is silent`).waitFor();
-    await page.getByText("The store stops if one more fails.").first().waitFor();
+    await page.locator("[data-code=metadata_node_offline]", { hasText: address }).waitFor();
+    await heading(page, "At risk").waitFor();
+    await cluster.kill(
+      (members.find((it) => it.address !== address) ?? assert.fail("no other node")).address,
+    );
+    await page.locator("[data-code=metadata_no_quorum]").waitFor();
+    await heading(page, "Unavailable").waitFor();
     await cluster.kill("gateway");
     await heading(page, "No answer").waitFor();
   }));

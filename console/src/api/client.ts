@@ -77,7 +77,9 @@ export async function request(url: string, init: RequestInit): Promise<Response>
       sessionEnded(token);
       continue;
     }
-    if (error.status === 503 && pauses.length) {
+    // The gateway has already waited for an election before it reports that there is no leader.
+    const isFinal = url === "api/v1/status" && error.findings.length > 0;
+    if (error.status === 503 && pauses.length && !isFinal) {
       await new Promise((resolve) => setTimeout(resolve, pauses.shift()));
       continue;
     }

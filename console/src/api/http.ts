@@ -14,6 +14,8 @@ export class ApiError extends Error {
     readonly status: number,
     readonly code: string,
     message: string,
+    /** Health findings, which /v1/status also returns when no metadata leader responds. */
+    readonly findings: unknown[] = [],
   ) {
     super(message);
   }
@@ -42,10 +44,10 @@ export function errorOf(status: number, body: string): ApiError {
   try {
     const xml = body.startsWith("{") ? undefined : parseXml(body);
     const error = xml && (child(xml, "Error") ?? xml);
-    const { code, message } = error
-      ? { code: text(error, "Code"), message: text(error, "Message") }
+    const { code, message, findings } = error
+      ? { code: text(error, "Code"), message: text(error, "Message"), findings: [] }
       : JSON.parse(body);
-    if (code) return new ApiError(status, code, message || code);
+    if (code) return new ApiError(status, code, message || code, findings);
   } catch {
     // Not the store's own words: the status is all that is known.
   }

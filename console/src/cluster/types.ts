@@ -10,16 +10,26 @@ export interface Status {
   summary?: string;
   healthy?: boolean;
   checking?: boolean;
-  chunks?: Record<"full" | "degraded" | "last" | "lost" | "moving", number> | null;
+  /** The most severe first. */
+  findings?: Finding[];
+  chunks?: Record<"full" | "degraded" | "last" | "lost" | "moving" | "unreadable", number> | null;
   distrusted?: string[];
   last_backup?: string;
-  quarantined_bytes?: number;
   moves?: MoveTally[];
   waiting?: { reason: string; chunks: number }[];
   vendors?: VendorUpkeep[];
-  outbox?: { failing: string[]; full: string[] };
-  inventories?: { failures: Record<string, string> };
   room: Room;
+}
+
+/** See docs/health.md. */
+export interface Finding {
+  code: string;
+  severity: "info" | "warning" | "critical";
+  unhealthy: boolean;
+  subject: { kind: string; name: string; vendor?: Id; device?: number };
+  cause: string;
+  /** Commands are in backticks. */
+  next_step: string;
 }
 
 /** Counted since the present leader was elected. */

@@ -1,17 +1,24 @@
 // The first thing on the overview: whether somebody must act, and how.
 
+import { ApiError } from "../../api/http";
 import { CopyBlock, Icon, visibleName } from "../../ui";
 import { withEndpoint } from "../command";
-import type { Cluster } from "../load";
-import type { MetadataNode } from "../types";
+import type { Finding, Status } from "../types";
 import { VendorLink } from "../VendorTable";
-import { type Finding, findingsOf, verdictOf } from "./findings";
+import { commandOf, toneOf, verdictOf } from "./findings";
 
-const VENDORS_NAMED = 8;
+const FINDINGS_SHOWN = 12;
 
-/** If `isOutdated`, the last attempt to ask has failed, and an old "healthy" must not stand. */
-export function Health(props: { cluster?: Cluster; nodes: MetadataNode[]; isOutdated: boolean }) {
-  if (props.isOutdated) {
+/** After an `error`, `status` is outdated, and its "healthy" must not be shown. */
+export function Health({ status, error }: { status?: Status; error: unknown }) {
+  if (error instanceof ApiError && error.findings.length) {
+    return (
+      <Verdict tone="bad" title="Unavailable" findings={error.findings as Finding[]}>
+        Reads and writes fail. Figures below are the last that were known.
+      </Verdict>
+    );
+  }
+  if (error) {
     return (
       <Verdict tone="bad" title="No answer" findings={[]}>
         Check that this gateway and a majority of the metadata nodes run. Figures below are the last that were
@@ -19,18 +26,20 @@ export function Health(props: { cluster?: Cluster; nodes: MetadataNode[]; isOutd
       </Verdict>
     );
   }
-  if (!props.cluster) return null;
-  const { status, vendors } = props.cluster;
-  const findings = findingsOf(status, vendors, props.nodes, Date.now());
-  // The sentence begins with a verdict of its own, which the title replaces.
-  const summary = status.summary?.replace(/^(healthy|(data )?at risk): /, "");
+  if (!status) return null;
   return (
-    <Verdict {...verdictOf(status, findings)} findings={findings}>
-      {summary
-        ? `${visibleName(summary)}.`
-        : "The leader does not tell how copies do. An election or an upgrade may be under way."}
+    <Verdict {...verdictOf(status)} findings={status.findings ?? []}>
+      {sentenceOf(status)}
     </Verdict>
   );
+}
+
+function sentenceOf({ summary, healthy, checking }: Status): string {
+  if (!summary)
+    return "The leader does not report the store's health. An election or an upgrade may be under way.";
+  // The title replaces the summary's verdict, and the findings below have its causes.
+  if (!healthy && !checking) return "The store is unhealthy until the findings below are resolved.";
+  return `${visibleName(summary.replace(/^healthy: |; warning: .*/gs, ""))}.`;
 }
 
 function Verdict(props: ReturnType<typeof verdictOf> & { findings: Finding[]; children: string }) {
@@ -43,30 +52,45 @@ function Verdict(props: ReturnType<typeof verdictOf> & { findings: Finding[]; ch
           <p>{props.children}</p>
         </div>
       </div>
-      {props.findings.map((finding) => (
-        <Advice key={finding.title} finding={finding} />
+      {props.findings.slice(0, FINDINGS_SHOWN).map((finding) => (
+        <Advice key={`${finding.code} ${finding.cause}`} finding={finding} />
       ))}
+      {props.findings.length > FINDINGS_SHOWN && (
+        <div class="health-finding tone-info">
+          <Icon name="info" />
+          <p class="muted">
+            <code>ullage admin status</code> shows {props.findings.length - FINDINGS_SHOWN} more.
+          </p>
+        </div>
+      )}
     </section>
   );
 }
 
-function Advice({ finding: { tone, title, advice, command, vendors = [] } }: { finding: Finding }) {
+function Advice({ finding }: { finding: Finding }) {
+  const { code, cause, next_step, subject } = finding;
+  const tone = toneOf(finding);
+  const command = commandOf(finding);
   return (
-    <div class={`health-finding tone-${tone}`}>
+    <div class={`health-finding tone-${tone}`} data-code={code}>
       <Icon name={tone === "info" ? "info" : "warning"} />
       <div class="row spread">
         <div>
-          <h3>
-            {visibleName(title)}
-            {vendors.slice(0, VENDORS_NAMED).map((vendor, index) => (
-              <span key={vendor.vendor}>
-                {index ? ", " : ": "}
-                <VendorLink vendor={vendor} />
-              </span>
-            ))}
-            {vendors.length > VENDORS_NAMED && ` and ${vendors.length - VENDORS_NAMED} more`}
-          </h3>
-          <p class="muted">{advice}</p>
+          <h3>{visibleName(cause)}</h3>
+          <p class="muted">
+            {visibleName(next_step)
+              .split("`")
+              .map((part, index) => (index % 2 ? <code key={part}>{part}</code> : part))}
+          </p>
+          <p class="muted">
+            <code>{code}</code>
+            {subject.vendor !== undefined && (
+              <>
+                {" · "}
+                <VendorLink vendor={{ vendor: subject.vendor, name: subject.name }} />
+              </>
+            )}
+          </p>
         </div>
         {command && <CopyBlock text={withEndpoint(command, location.origin)} label="Copy command" />}
       </div>

@@ -12,11 +12,12 @@ import { RoomBar, RoomLegend } from "../Room";
 import type { MetadataNode, Room, Status, Vendor } from "../types";
 import { VendorTable } from "../VendorTable";
 import { compareNames, urgentFirst } from "../vendor";
-import { isSilent } from "./findings";
 import { Health } from "./Health";
 import { TrafficCard } from "./TrafficCard";
 
 const VENDORS_SHOWN = 8;
+/** About thirty of the leader's heartbeats, at their default interval. */
+const NODE_SILENT_MS = 5000;
 
 export function OverviewPage() {
   const resource = useCluster();
@@ -26,11 +27,7 @@ export function OverviewPage() {
   return (
     <>
       <PageHeader title="Overview" />
-      <Health
-        cluster={resource.data}
-        nodes={nodes.data?.members ?? []}
-        isOutdated={Boolean(resource.error)}
-      />
+      <Health status={resource.data?.status} error={resource.error} />
       <Loaded resource={resource}>
         {(cluster) => (
           <>
@@ -88,7 +85,7 @@ function ChunksCard({ chunks, vendors }: { chunks: NonNullable<Status["chunks"]>
     { value: chunks.full, label: "with all copies", color: "var(--used)" },
     { value: chunks.degraded, label: "short of a copy", color: "var(--leased)" },
     { value: chunks.last, label: "on the last copy", color: "var(--erasing)" },
-    { value: chunks.lost, label: "unreadable", color: "var(--text)" },
+    { value: chunks.lost, label: "lost", color: "var(--text)" },
   ];
   const total = sum(parts, (it) => it.value);
   return (
@@ -96,6 +93,7 @@ function ChunksCard({ chunks, vendors }: { chunks: NonNullable<Status["chunks"]>
       <p class="muted">
         <span class="figure">{formatCount(total)}</span> stored
         {countsOnSilent && "; copies at silent vendors still count here"}
+        {chunks.unreadable > 0 && `; at least ${formatCount(chunks.unreadable)} cannot be read now`}
       </p>
       <Meter label={`${chunks.full} of ${total} have all their copies`} max={total} parts={parts} />
       <ul class="legend">
@@ -112,7 +110,7 @@ function ChunksCard({ chunks, vendors }: { chunks: NonNullable<Status["chunks"]>
 
 function NodeTable({ nodes }: { nodes: MetadataNode[] }) {
   const state = (node: MetadataNode) =>
-    isSilent(node) ? (
+    !node.leads && (node.silent_ms === null || node.silent_ms > NODE_SILENT_MS) ? (
       <Badge tone="bad">Silent{node.silent_ms !== null && ` for ${formatDuration(node.silent_ms)}`}</Badge>
     ) : (
       <Badge tone="good">Answering</Badge>
