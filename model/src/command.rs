@@ -341,6 +341,9 @@ pub enum Command {
         /// The new setting.
         change: ControlChange,
     },
+    /// `EnrolVendor` without an invitation, for a vendor that has a certificate but is unknown since a restore. From format
+    /// level 7 on.
+    ReadmitVendor(RegisterRequest),
 }
 
 /// See [`Command::AddCopy`].
@@ -391,6 +394,7 @@ impl Command {
             | Self::ForgetPast
             | Self::PlaceReserved { .. } => 5,
             Self::Lifecycle(_) => FEATURES_LEVEL,
+            Self::ReadmitVendor(_) => crate::admin::ADMIN_LEVEL,
             Self::ControlMoves { .. } => MOVE_CONTROLS_LEVEL,
             _ => 1,
         }

@@ -6,7 +6,7 @@ use crate::limits::ROWS_PER_COMMAND;
 use crate::namespace::lock::Removal;
 use crate::step::{At, Step, Stop};
 use crate::store::{Change, Read, StoreError};
-use crate::{fat, namespace, session};
+use crate::{admin, fat, namespace, session};
 
 /// What a command does.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,8 +32,9 @@ pub fn decide<R: Read>(rows: &R, at: At, command: &Command) -> Result<Decision, 
         Ok(reply) => {
             let changed = step.changed_rows();
             assert!(changed <= ROWS_PER_COMMAND, "a command changed {changed} rows");
+            let changes = namespace::encryption::rewrap::watched(rows, level, step.into_changes())?;
             Ok(Decision {
-                changes: namespace::encryption::rewrap::watched(rows, level, step.into_changes())?,
+                changes: admin::class_deletion::watched(rows, at, level, changes)?,
                 reply,
             })
         }
@@ -122,6 +123,7 @@ fn transition<R: Read>(step: &mut Step<'_, R>, command: &Command) -> Result<Repl
         Command::RaiseFormat { to } => fat::member::raise_format(step, *to),
         Command::Invite { secret, life_ms } => fat::invite::invite(step, secret, *life_ms),
         Command::EnrolVendor { register, invite } => fat::invite::enrol(step, register, invite.as_ref()),
+        Command::ReadmitVendor(request) => fat::vendor::readmit(step, request),
         Command::RevokeVendor { vendor } => fat::vendor::revoke(step, *vendor),
         Command::SetClassRow(class) => {
             fat::copies::check_level(step)?;
@@ -353,6 +355,7 @@ fn session_transition<R: Read>(
         SessionCommand::Lifecycle(command) => namespace::lifecycle::decide(step, session, command),
         SessionCommand::Outbox(command) => namespace::outbox::decide(step, session, command),
         SessionCommand::Reports(command) => namespace::reports::decide(step, session, command),
+        SessionCommand::Admin(command) => admin::decide(step, command),
         SessionCommand::Limits(command) => namespace::tenant_limits::decide(step, command),
         SessionCommand::RecordKeyUses(uses) => namespace::identity::key_use::record(step, uses),
     }

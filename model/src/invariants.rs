@@ -10,6 +10,7 @@ use crate::{fat, namespace};
 /// When the store fails, or [`StoreError::Inconsistent`] with what does not hold.
 pub fn check(rows: &impl Read) -> Result<(), StoreError> {
     fat::invariants::check(rows)?;
+    crate::admin::check_invariants(rows)?;
     namespace::lifecycle::invariants::check(rows)?;
     namespace::tenant_limits::check_invariants(rows)?;
     namespace::identity::key_use::check_invariants(rows)?;

@@ -2,6 +2,7 @@
 //! no network, no randomness.
 
 pub mod address;
+pub mod admin;
 pub mod cluster_time;
 pub mod codec;
 pub mod command;

@@ -1,6 +1,7 @@
 //! Why a command was refused. A rejection changes nothing; the gateway turns it into the S3 error or into
 //! another try.
 
+use crate::admin::AdminProblem;
 use crate::ids::{BlobId, BucketId, LeaseId, ReservationId, UserId, VendorId};
 use crate::namespace::edit::EditProblem;
 use crate::namespace::encryption::EncryptionProblem;
@@ -188,6 +189,9 @@ pub enum Rejection {
     /// A tenant's limit would be exceeded. From format level 7 on.
     #[error(transparent)]
     Limit(LimitProblem),
+    /// An operator's change to a price, class or user was rejected.
+    #[error(transparent)]
+    Admin(AdminProblem),
 }
 
 /// Why a reservation cannot be used, and what to do then.

@@ -55,6 +55,7 @@ fn where_to_look(error: &anyhow::Error, command: &Command) -> Option<&'static st
             "`ullage admin user list` shows the users"
         }
         Command::Key(KeyCommand::Delete { .. }) => "`ullage admin key list` shows the access keys",
+        Command::Class(_) => "`ullage admin class list` shows the classes",
         Command::Target(_) => "`ullage admin target list` shows the targets",
         Command::Metad(_) => "`ullage admin metad list` shows the nodes",
         Command::Vendor(_) => "`ullage admin vendor list --all` shows the vendors",

@@ -185,6 +185,13 @@ enum ClassCommand {
     List,
     /// Make a class, or replace its rule.
     Set(classes::ClassRule),
+    /// Change the named settings of a class, and keep all others.
+    Update(classes::ClassUpdate),
+    /// Delete a class that no object, upload, reservation, lease or lifecycle rule uses.
+    Delete {
+        /// The name of the class.
+        name: String,
+    },
 }
 
 #[derive(Debug, Subcommand)]
@@ -249,6 +256,11 @@ enum PathCommand {
 enum UserCommand {
     /// Make a user with an access key.
     Create(NewUser),
+    /// Delete a user with its access keys and policies. Refused while it owns buckets or reservations.
+    Delete {
+        /// The user's name, as `user list` shows it.
+        name: String,
+    },
     /// All users.
     List,
     /// What a user may do; with a policy, change it.
@@ -354,6 +366,8 @@ async fn ask(client: &Client, command: &Command, as_json: bool) -> anyhow::Resul
         Command::Vendor(command) => vendors::ask(client, command).await,
         Command::Class(ClassCommand::List) => client.get("/v1/classes", &[]).await,
         Command::Class(ClassCommand::Set(rule)) => classes::set(client, rule).await,
+        Command::Class(ClassCommand::Update(update)) => classes::update(client, update).await,
+        Command::Class(ClassCommand::Delete { name }) => classes::delete(client, name).await,
         Command::Fat(FatCommand::Show { object, version, at }) => {
             let mut named = named(object, version.as_deref())?;
             named.extend(at.as_deref().map(|at| ("at", at)));
@@ -391,6 +405,9 @@ async fn ask(client: &Client, command: &Command, as_json: bool) -> anyhow::Resul
         Command::Invite(InviteCommand::Vendor(invitation)) => members::invite(client, invitation).await,
         Command::Account(command) => accounts::ask(client, command).await,
         Command::User(UserCommand::Create(user)) => create_user(client, user).await,
+        Command::User(UserCommand::Delete { name }) => {
+            client.delete_with("/v1/users", &[("user", name.as_str())]).await
+        }
         Command::User(UserCommand::List) => client.get("/v1/users", &[]).await,
         Command::User(UserCommand::Policy { name, policy: new }) => {
             policy(client, name, new.as_deref()).await

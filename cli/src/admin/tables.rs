@@ -211,8 +211,11 @@ pub(super) fn table(command: &Command, answer: &Value) -> Table {
         Command::Bucket(BucketCommand::Show { .. } | BucketCommand::Quota(_)) => {
             Table::facts(&without(answer, &["policy"]))
         }
-        Command::Class(ClassCommand::Set(_)) => Table::facts(&classes::shown(answer)),
-        Command::User(UserCommand::Create(_) | UserCommand::Policy { .. })
+        Command::Class(ClassCommand::Set(_) | ClassCommand::Update(_)) => {
+            Table::facts(&classes::shown(answer))
+        }
+        Command::User(UserCommand::Create(_) | UserCommand::Delete { .. } | UserCommand::Policy { .. })
+        | Command::Class(ClassCommand::Delete { .. })
         | Command::Invite(_)
         | Command::Repair(_)
         | Command::Rebalance(_)
@@ -223,6 +226,8 @@ pub(super) fn table(command: &Command, answer: &Value) -> Table {
             | VendorCommand::Maintenance { .. }
             | VendorCommand::Remove { .. }
             | VendorCommand::CheckEmpty { .. }
+            | VendorCommand::ApprovePrice { .. }
+            | VendorCommand::PriceApproval { .. }
             | VendorCommand::EraseQuarantined { .. },
         )
         | Command::Key(KeyCommand::Delete { .. }) => Table::facts(answer),

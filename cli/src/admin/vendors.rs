@@ -66,6 +66,20 @@ pub(super) enum VendorCommand {
         #[arg(long)]
         force: bool,
     },
+    /// Approve a vendor's price increase: the higher price applies to billing and placement from now on.
+    ApprovePrice {
+        /// Its name or number.
+        vendor: String,
+        /// Approve only this price. Required if the vendor has raised its price more than once since the last approval.
+        #[arg(long, value_name = "MILLIONTHS", value_parser = super::price)]
+        price: Option<u64>,
+    },
+    /// Show or configure whether price increases wait for `approve-price`.
+    PriceApproval {
+        /// `required`: increases wait for approval. `automatic`: they apply at once, and are reported.
+        #[arg(value_parser = ["required", "automatic"])]
+        mode: Option<String>,
+    },
     /// The copies that a vendor says it holds: its local FAT.
     LocalFat {
         /// Its name or number.
@@ -109,6 +123,15 @@ pub(super) async fn ask(client: &Client, command: &VendorCommand) -> anyhow::Res
         VendorCommand::EraseQuarantined { force, .. } => {
             let forced = if *force { "true" } else { "false" };
             client.delete_with("/v1/quarantine", &[("forced", forced)]).await
+        }
+        VendorCommand::ApprovePrice { vendor, price } => {
+            tell(client, vendor, "approve-price", &json!({ "price": price })).await
+        }
+        VendorCommand::PriceApproval { mode: None } => client.get("/v1/price-approval", &[]).await,
+        VendorCommand::PriceApproval { mode: Some(mode) } => {
+            client
+                .put("/v1/price-approval", &json!({ "required": mode == "required" }))
+                .await
         }
         VendorCommand::LocalFat { vendor } => {
             let number = number_or_name(client, vendor).await?;
@@ -210,6 +233,11 @@ pub(super) fn shown(vendors: &Value, all: bool) -> Value {
         let mut row = row.clone();
         if !row["leaving"].is_null() {
             row["plan"] = json!("leaving");
+        }
+        if let Some(requested) = row["requested_price"].as_u64() {
+            row["price"] = json!(format!("{} (requests {requested})", row["price"]));
+        } else if let Some(previous) = row["previous_price"].as_u64() {
+            row["price"] = json!(format!("{} (was {previous})", row["price"]));
         }
         row
     };

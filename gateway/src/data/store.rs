@@ -48,6 +48,7 @@ macro_rules! expect_answer {
 
 mod access;
 mod accounts;
+mod admin;
 mod audits;
 mod checkout;
 mod copy;

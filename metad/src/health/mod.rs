@@ -3,6 +3,7 @@
 
 mod keep_free;
 mod paused;
+mod prices;
 
 mod classes;
 mod data;
@@ -68,6 +69,7 @@ impl Metad {
         services::check(&inputs, &mut findings)?;
         keep_free::check(&inputs, &mut findings);
         paused::check(&inputs, &mut findings)?;
+        prices::check(&inputs, &mut findings)?;
         findings.sort_by_key(|finding| Reverse((finding.severity, finding.unhealthy)));
         Ok(HealthReport { findings, unreadable })
     }

@@ -57,9 +57,11 @@ impl Metad {
     ) -> Result<RegisterReply, MetadError> {
         let leadership = self.leading().await?;
         let _registering = leadership.soft.registering(key);
+        let increase = self.price_increase(&key)?;
         let vendor = match self.propose(command).await? {
             Reply::Vendor(vendor) => {
                 leadership.soft.registered(vendor, self.clock().now());
+                super::prices::audit(increase, self.price_increase(&key)?);
                 vendor
             }
             Reply::Refused(rejection) => return Err(MetadError::Refused(rejection)),

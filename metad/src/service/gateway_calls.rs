@@ -426,6 +426,7 @@ fn adds_data(command: &SessionCommand) -> bool {
         | SessionCommand::SetBucketAccess { .. }
         | SessionCommand::SetObjectAcl { .. }
         | SessionCommand::Lock(_)
+        | SessionCommand::Admin(_)
         | SessionCommand::Encryption(_)
         | SessionCommand::DeleteAccessKey { .. }
         | SessionCommand::SetBucketDocument { document: None, .. } => false,

@@ -4,10 +4,13 @@ use super::member_calls::lets_nobody_in;
 use super::{Metad, unavailable};
 use crate::store::offload;
 use std::sync::Arc;
+use ullage_model::admin::ADMIN_LEVEL;
+use ullage_model::command::Command;
 use ullage_model::fat::query;
 use ullage_model::rejection::Rejection;
+use ullage_model::wire::agent::RegisterRequest;
 use ullage_model::wire::chunk::PublicKey;
-use ullage_model::wire::enrol::{InviteRequest, JOIN_MS, JoinReply};
+use ullage_model::wire::enrol::{InviteRequest, JOIN_MS, JoinReply, JoinToken};
 use ullage_model::wire::metad::MetadError;
 use ullage_transport::identity::{Identity, Peer};
 use ullage_transport::join_key::{JoinKey, Proof};
@@ -47,6 +50,19 @@ impl Metad {
                 .is_none();
         let founded = query::life(&**state).map_err(unavailable)?.founded;
         Ok(is_unknown && founded > 0 && leadership.soft.joins_again(vendor, key))
+    }
+
+    /// The command that registers a vendor which [`Metad::may_join_again`].
+    pub(super) async fn readmission(&self, register: RegisterRequest) -> Result<Command, MetadError> {
+        let cluster = query::cluster(&**self.stale()).map_err(unavailable)?;
+        if cluster.is_some_and(|row| row.format_level >= ADMIN_LEVEL) {
+            return Ok(Command::ReadmitVendor(register));
+        }
+        let invited = self.invite(InviteRequest { life_ms: JOIN_MS }).await?;
+        Ok(Command::EnrolVendor {
+            register,
+            invite: Some(JoinToken::digest_of(&invited.token.secret)),
+        })
     }
 
     /// Invites one vendor that has shown the join key, here or to the node that passes its call on.

@@ -11,7 +11,7 @@ use ullage_model::fat::query;
 use ullage_model::fat::rows::MemberRow;
 use ullage_model::rejection::Rejection;
 use ullage_model::wire::chunk::{PublicKey, Signature};
-use ullage_model::wire::enrol::{EnrolReply, EnrolRequest, InviteReply, InviteRequest, JOIN_MS, JoinToken};
+use ullage_model::wire::enrol::{EnrolReply, EnrolRequest, InviteReply, InviteRequest, JoinToken};
 use ullage_model::wire::members::{MembersReply, MembersRequest};
 use ullage_model::wire::metad::{Done, MetadError};
 use ullage_transport::client::{CallError, Target};
@@ -80,18 +80,12 @@ impl Metad {
             ..
         } = request;
         let (name, key) = (register.name.clone(), register.public_key);
-        let secret = match secret {
-            None if self.may_join_again(caller, &register.public_key).await? => Some(
-                self.invite(InviteRequest { life_ms: JOIN_MS })
-                    .await?
-                    .token
-                    .secret,
-            ),
-            secret => secret,
-        };
-        let command = Command::EnrolVendor {
-            register,
-            invite: secret.as_ref().map(JoinToken::digest_of),
+        let command = match secret {
+            None if self.may_join_again(caller, &key).await? => self.readmission(register).await?,
+            secret => Command::EnrolVendor {
+                register,
+                invite: secret.as_ref().map(JoinToken::digest_of),
+            },
         };
         let registered = self.registered_by(key, &command).await?;
         let identity = Identity::Vendor(registered.vendor);

@@ -14,6 +14,7 @@ mod leave;
 mod lifecycle_metrics;
 mod member_calls;
 mod offers;
+mod prices;
 mod remembering;
 mod reserved_room;
 mod stalls;

@@ -1,5 +1,6 @@
 //! Commands of gateways, within their sessions: what they make of buckets, objects, uploads, users and their own room.
 
+use crate::admin::{ADMIN_LEVEL, AdminCommand};
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::fat::account::{ACCOUNTS_LEVEL, Transfers};
 use crate::fat::checkout::CHECKOUT_LEVEL;
@@ -295,6 +296,8 @@ pub enum SessionCommand {
     Limits(Box<LimitsCommand>),
     /// Records when access keys were used: at most `identity::KEY_USES_PER_COMMAND`.
     RecordKeyUses(Vec<(String, KeyUseRow)>),
+    /// The operator's changes to prices, classes and users.
+    Admin(Box<AdminCommand>),
 }
 
 impl SessionCommand {
@@ -325,6 +328,7 @@ impl SessionCommand {
             | Self::Outbox(_)
             | Self::Reports(_) => FEATURES_LEVEL,
             Self::Limits(_) | Self::RecordKeyUses(_) => LIMITS_LEVEL,
+            Self::Admin(_) => ADMIN_LEVEL,
             Self::SetBucketDocument { kind, .. } => kind.level(),
             Self::FinalizeObject(finalize) => of(&finalize.checksum)
                 .max(finalize.conditions.level())

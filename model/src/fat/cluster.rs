@@ -16,7 +16,7 @@ use bytes::Bytes;
 
 /// Format level that a cluster begins with, whatever release makes it: a later one may apply the same log. Who has made
 /// a cluster raises it at once.
-pub(super) const FIRST_FORMAT_LEVEL: u32 = 1;
+pub(crate) const FIRST_FORMAT_LEVEL: u32 = 1;
 /// Name of the class every cluster has.
 pub const STANDARD: &str = "STANDARD";
 

@@ -78,6 +78,7 @@ pub fn raise_format<R: Read>(step: &mut Step<'_, R>, to: u32) -> Result<Reply, S
     };
     step.put(Column::System, Bytes::from_static(keys::CLUSTER), &raised);
     tenant_limits::reservations::set_first_default(step, cluster.format_level, to);
+    crate::admin::prices::set_first_default(step, cluster.format_level, to)?;
     if survey::is_due(cluster.format_level, to) {
         survey::begin(step)?;
         plan::begin(step)?;

@@ -1,11 +1,12 @@
 //! Vendors: registration, devices and the room they make, state.
 
+use crate::admin::{ADMIN_LEVEL, prices};
 use crate::command::Reply;
 use crate::fat::rows::{RoomRow, VendorReleaseRow, VendorRow, VendorState};
 use crate::fat::{account, cluster, keys, plan, query};
 use crate::ids::VendorId;
 use crate::limits::{DEVICE_BYTES_MAX, DEVICES_PER_VENDOR, VENDORS_MAX};
-use crate::rejection::Rejection;
+use crate::rejection::{Rejection, check_level};
 use crate::step::{Step, Stop};
 use crate::store::{Column, Read, StoreError};
 use crate::wire::agent::{DeviceReport, DeviceState, RegisterRequest};
@@ -16,22 +17,41 @@ use std::collections::{BTreeMap, BTreeSet};
 const NAMES_LEVEL: u32 = 4;
 
 /// Registers a vendor, or the same one again: its public key tells. What it says of itself replaces what it
-/// said before, and it is healthy.
+/// said before, and it is healthy. A higher price may have to wait for approval: see [`prices`].
 ///
 /// # Errors
 /// Refused when another vendor that is not shut out has the name, a value is out of bounds, there are too many vendors, or
 /// this one is revoked.
 pub fn register<R: Read>(step: &mut Step<'_, R>, request: &RegisterRequest) -> Result<Reply, Stop> {
+    admit(step, request, request.characteristics.price)
+}
+
+/// Registers a vendor that joined after the backup from which the metadata were restored. No operator has seen its price.
+///
+/// # Errors
+/// As [`register`], and below format level 7.
+pub fn readmit<R: Read>(step: &mut Step<'_, R>, request: &RegisterRequest) -> Result<Reply, Stop> {
+    check_level(step.level, ADMIN_LEVEL)?;
+    admit(step, request, 0)
+}
+
+/// `first_price` needs no approval if neither the key nor the name is known.
+fn admit<R: Read>(
+    step: &mut Step<'_, R>,
+    request: &RegisterRequest,
+    first_price: u64,
+) -> Result<Reply, Stop> {
     check_request(request)?;
     let known = id_at(step, &keys::vendor_by_key(&request.public_key))?;
     let before = known.map(|vendor| require_admitted(step, vendor)).transpose()?;
-    if let Some(other) = id_at(step, &keys::vendor_by_name(&request.name))?
+    let namesake = id_at(step, &keys::vendor_by_name(&request.name))?;
+    if let Some(other) = namesake
         && Some(other) != known
         && !is_name_free(step, other)?
     {
         return Err(Rejection::VendorNameTaken(request.name.clone()).into());
     }
-    let row = match &before {
+    let mut row = match &before {
         Some(before) => VendorRow {
             name: request.name.clone(),
             characteristics: request.characteristics.clone(),
@@ -49,6 +69,11 @@ pub fn register<R: Read>(step: &mut Step<'_, R>, request: &RegisterRequest) -> R
             registered: step.at.cluster_time,
         },
     };
+    let current = match known.or(namesake) {
+        Some(earlier) => require(step, earlier)?.characteristics.price,
+        None => first_price,
+    };
+    row.characteristics.price = prices::report(step, row.vendor, current, request.characteristics.price)?;
     let id = Bytes::copy_from_slice(&row.vendor.0.to_be_bytes());
     if let Some(before) = before.as_ref().filter(|before| before.name != row.name) {
         step.delete(Column::Vendors, keys::vendor_by_name(&before.name));
@@ -128,6 +153,7 @@ pub fn set_state<R: Read>(
 /// Refused when there is no such vendor.
 pub fn revoke<R: Read>(step: &mut Step<'_, R>, vendor: VendorId) -> Result<Reply, Stop> {
     turn(step, require(step, vendor)?, VendorState::Revoked)?;
+    prices::forget(step, vendor);
     Ok(Reply::Done)
 }
 

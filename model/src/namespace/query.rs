@@ -122,6 +122,7 @@ pub fn answer(rows: &impl Read, query: &Query) -> Result<Answer, StoreError> {
         Query::Reports(asked) => Answer::Reports(Box::new(reports::answer(rows, asked)?)),
         Query::Limits(asked) => Answer::Limits(Box::new(tenant_limits::answer(rows, asked)?)),
         Query::MoveControls => Answer::MoveControls(fat::move_controls::get(rows)?),
+        Query::Prices => Answer::Prices(crate::admin::prices::prices(rows)?),
         Query::Standings => Answer::Standings(fat::query::standings(rows)?),
         Query::Usage(buckets) => Answer::Usage(usage(rows, buckets)?),
         Query::UserObjects { user, after, limit } => {

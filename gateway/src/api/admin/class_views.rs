@@ -1,6 +1,9 @@
 //! The admin API's JSON of storage classes.
 
+use super::error::{AdminError, Result};
 use serde::{Deserialize, Serialize};
+use std::mem::discriminant;
+use ullage_model::admin::class_update::ClassChange;
 use ullage_model::fat::rows::{Bounds, ClassRow, majority};
 use ullage_model::units;
 
@@ -85,5 +88,81 @@ impl ClassRule {
                 min_availability: self.min_availability,
             },
         }
+    }
+}
+
+/// The response to `DELETE /v1/classes/{}`.
+#[derive(Debug, Serialize)]
+pub(super) struct ClassDeleted {
+    pub(super) name: String,
+    /// `false` while the search for uses of the class continues: repeat the request.
+    pub(super) deleted: bool,
+}
+
+/// The document of `POST /v1/classes/{}`: the fields of a [`ClassRule`] that change.
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub(super) struct ClassUpdate {
+    copies: Option<u32>,
+    least: Option<u32>,
+    zones: Option<u32>,
+    device_class: Option<String>,
+    max_price: Option<u64>,
+    pieces: Option<u32>,
+    #[serde(deserialize_with = "units::bytes")]
+    chunk_bytes: Option<u64>,
+    regions: Option<Vec<String>>,
+    #[serde(deserialize_with = "units::milliseconds")]
+    max_latency_ms: Option<u64>,
+    #[serde(deserialize_with = "units::share")]
+    min_availability: Option<u32>,
+    /// The names of fields that return to their defaults.
+    clear: Vec<String>,
+}
+
+impl ClassUpdate {
+    pub(super) fn changes(self) -> Result<Vec<ClassChange>> {
+        let latency = self.max_latency_ms.map(|ms| ms.try_into().unwrap_or(u32::MAX));
+        let named = [
+            self.copies.map(ClassChange::Copies),
+            self.least.map(Some).map(ClassChange::Least),
+            self.zones.map(ClassChange::Zones),
+            self.device_class.map(Some).map(ClassChange::DeviceClass),
+            self.max_price.map(Some).map(ClassChange::MaxPrice),
+            self.pieces.map(ClassChange::Pieces),
+            self.chunk_bytes.map(ClassChange::ChunkBytes),
+            self.regions.map(ClassChange::Regions),
+            latency.map(Some).map(ClassChange::MaxLatencyMs),
+            self.min_availability.map(Some).map(ClassChange::MinAvailability),
+        ];
+        let mut changes: Vec<ClassChange> = named.into_iter().flatten().collect();
+        for field in &self.clear {
+            let change = match field.as_str() {
+                "least" => ClassChange::Least(None),
+                "zones" => ClassChange::Zones(0),
+                "device_class" => ClassChange::DeviceClass(None),
+                "max_price" => ClassChange::MaxPrice(None),
+                "regions" => ClassChange::Regions(Vec::new()),
+                "max_latency_ms" => ClassChange::MaxLatencyMs(None),
+                "min_availability" => ClassChange::MinAvailability(None),
+                _ => {
+                    return Err(AdminError::invalid(format!(
+                        "{field:?} is not a constraint that can be cleared"
+                    )));
+                }
+            };
+            if changes.iter().any(|it| discriminant(it) == discriminant(&change)) {
+                return Err(AdminError::invalid(format!(
+                    "{field} is named twice: either set it or clear it"
+                )));
+            }
+            changes.push(change);
+        }
+        if changes.is_empty() {
+            return Err(AdminError::invalid(
+                "nothing to update: name at least one setting of the class",
+            ));
+        }
+        Ok(changes)
     }
 }

@@ -8,6 +8,7 @@ mod documents;
 mod encryption;
 mod fat;
 mod own_objects;
+mod prices;
 mod proof;
 mod reservation_limits;
 mod reservations;
@@ -104,6 +105,11 @@ impl AdminApi {
             Route::FatLost => json(&fat::lost(call).await?),
             Route::Classes => json(&classes::list(call).await?),
             Route::SetClass(name) => json(&classes::set(call, name).await?),
+            Route::UpdateClass(name) => json(&classes::update(call, name).await?),
+            Route::DeleteClass(name) => json(&classes::delete(call, name).await?),
+            Route::ApprovePrice(vendor) => json(&prices::approve(call, vendor).await?),
+            Route::PriceApproval => json(&prices::setting(call).await?),
+            Route::SetPriceApproval => json(&prices::configure(call).await?),
             Route::Reservations => json(&reservations::list(call).await?),
             Route::Reserve => json(&reservations::make(call).await?),
             Route::Reservation(name) => json(&reservations::show(call, &name).await?),
@@ -123,6 +129,7 @@ impl AdminApi {
             }
             Route::Users => json(&users::list(call).await?),
             Route::CreateUser => json(&users::create(call, &self.shared.root.get().access_key).await?),
+            Route::DeleteUser => json(&users::delete(call).await?),
             Route::PolicyOfUser => json(&users::policy(call).await?),
             Route::SetPolicyOfUser => json(&users::set_policy(call).await?),
             Route::Keys => json(&users::keys(call).await?),

@@ -141,3 +141,9 @@ impl From<(String, UserId)> for Key {
 pub(super) struct KeyDeleted {
     pub(super) deleted: String,
 }
+
+/// The response to `DELETE /v1/users`.
+#[derive(Debug, Serialize)]
+pub(super) struct UserDeleted {
+    pub(super) deleted: String,
+}

@@ -117,6 +117,10 @@ pub(super) struct Vendor {
     zone: String,
     rack: String,
     price: u64,
+    /// A higher price that waits for the operator's approval.
+    pub(super) requested_price: Option<u64>,
+    /// The price before an increase that was accepted automatically and is still reported.
+    pub(super) previous_price: Option<u64>,
     room: Room,
     /// Copies of earlier epochs that it keeps and the metadata do not know, and the bytes they take.
     pub(super) quarantined_copies: u64,
@@ -175,6 +179,8 @@ impl Vendor {
             zone: row.characteristics.zone,
             rack: row.characteristics.rack,
             price: row.characteristics.price,
+            requested_price: None,
+            previous_price: None,
             room: rooms.iter().fold(Room::default(), |sum, (_, row)| sum.plus(row)),
             quarantined_copies: 0,
             quarantined_bytes: 0,

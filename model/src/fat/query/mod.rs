@@ -60,7 +60,7 @@ fn count(rows: &impl Read, column: Column, range: &KeyRange, most: u64) -> Resul
 }
 
 /// Up to `limit` rows of `range` that `keep` holds for.
-fn select<T: Versioned>(
+pub(crate) fn select<T: Versioned>(
     rows: &impl Read,
     column: Column,
     range: &KeyRange,

@@ -82,6 +82,7 @@ pub fn make<R: Read>(
         .into());
     }
     let until = until(step.at.cluster_time, new.life_ms)?;
+    crate::admin::users::reject_deleted(step, new.owner)?;
     make_place(step, new.owner)?;
     let mut rooms = Rooms::default();
     let mut kept = Vec::with_capacity(rows.len());

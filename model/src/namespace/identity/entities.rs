@@ -265,3 +265,16 @@ pub(super) fn erase<R: Read>(step: &mut Step<'_, R>, row: &EntityRow) {
     }
     step.delete(Column::Users, keys::entity(row.id));
 }
+
+/// Deletes a user, whatever keys, policies and groups it has.
+pub(crate) fn erase_user<R: Read>(step: &mut Step<'_, R>, user: UserId) -> Result<(), StoreError> {
+    if let Some(row) = load(step, user)? {
+        erase(step, &row);
+    }
+    Ok(())
+}
+
+/// Whether a user or another entity has this id.
+pub(crate) fn exists(rows: &impl Read, id: UserId) -> Result<bool, StoreError> {
+    Ok(outline(rows, id)?.is_some())
+}

@@ -21,6 +21,7 @@ pub(super) use accounts::require_account;
 pub use accounts::{AccountName, account};
 pub use change::{Change, OPERATOR_POLICY};
 pub use entities::find;
+pub(crate) use entities::{erase_user, exists};
 pub(super) use entities::{forget_key, is_managed, is_operator_made};
 pub use key_use::{KEY_USES_PER_COMMAND, KeyUseRow};
 pub(crate) use query::answer;

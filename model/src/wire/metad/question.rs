@@ -1,5 +1,7 @@
 //! Questions of gateways to the metadata service, and their answers.
 
+use crate::admin::ADMIN_LEVEL;
+use crate::admin::prices::Prices;
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::command::UploadRef;
 use crate::fat::move_controls::{MOVE_CONTROLS_LEVEL, MoveControlsRow};
@@ -233,6 +235,8 @@ pub enum Query {
         /// The most rows to read.
         limit: usize,
     },
+    /// Vendors' unapproved price increases. Returns `Answer::Prices`. From format level 7 on.
+    Prices,
 }
 
 /// A bucket as gateways need to know it.
@@ -310,6 +314,7 @@ impl Query {
             | Self::Outbox(_)
             | Self::Reports(_) => FEATURES_LEVEL,
             Self::MoveControls => MOVE_CONTROLS_LEVEL,
+            Self::Prices => ADMIN_LEVEL,
             Self::BucketDocument { kind, .. } if kind.level() > 1 => kind.level(),
             _ => 0,
         }
@@ -353,6 +358,7 @@ impl Query {
                 | Self::Reservations { .. }
                 | Self::Vendors
                 | Self::Rooms
+                | Self::Prices
                 | Self::Users
                 | Self::AccessKeys
                 | Self::UsersNamed(_)
@@ -574,6 +580,8 @@ pub enum Answer {
     MoveControls(MoveControlsRow),
     /// A page of the versions that cannot be read, and where to continue.
     UnreadableObjects(Vec<UnreadableObject>, Option<UserObjectsAfter>),
+    /// Vendors' unapproved price increases.
+    Prices(Prices),
 }
 
 /// What there is under a key, or under a version's name.

@@ -2,9 +2,12 @@
 
 use super::documents::document;
 use crate::api::admin::Call;
-use crate::api::admin::class_views::{Class, ClassRule};
+use crate::api::admin::class_views::{Class, ClassDeleted, ClassRule, ClassUpdate};
 use crate::api::admin::error::{AdminError, Result};
+use crate::api::audit::{AUDIT, AuditLine};
 use crate::api::s3::limits::STORAGE_CLASS_BYTES_MAX;
+use tracing::info;
+use ullage_model::admin::AdminCommand;
 
 /// All classes.
 pub(super) async fn list(call: &Call) -> Result<Vec<Class>> {
@@ -27,4 +30,27 @@ pub(super) async fn set(call: &Call, name: String) -> Result<Class> {
     let rows = call.store.classes().await?;
     let set = rows.into_iter().find(|known| known.name == row.name);
     Ok(set.unwrap_or(row).into())
+}
+
+/// Changes the settings that the request names, and returns the class.
+pub(super) async fn update(call: &Call, name: String) -> Result<Class> {
+    let changes = document::<ClassUpdate>(call)?.changes()?;
+    let line = AuditLine::new(|outcome| {
+        info!(target: AUDIT, user = call.name, class = name, ?changes, outcome, "class update");
+    });
+    let command = AdminCommand::UpdateClass(name.clone(), changes.clone());
+    let updated = async { Ok(call.store.administer(command).await?) };
+    line.during(updated, |error: &AdminError| error.code).await?;
+    let row = call.store.class(&name).await?;
+    let deleted = || AdminError::not_found(format!("class {name} was deleted after this update"));
+    row.map(Class::from).ok_or_else(deleted)
+}
+
+/// Deletes an unused class, or works towards that in a large store.
+pub(super) async fn delete(call: &Call, name: String) -> Result<ClassDeleted> {
+    let deleted = call.store.delete_class(&name).await?;
+    if deleted {
+        info!(target: AUDIT, user = call.name, class = name, outcome = "done", "class deletion");
+    }
+    Ok(ClassDeleted { name, deleted })
 }

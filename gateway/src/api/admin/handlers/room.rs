@@ -8,6 +8,7 @@ use crate::api::admin::{Call, upkeep};
 use crate::api::reports::inventory::status::InventoryStatus;
 use crate::cluster::local_fats::LocalFats;
 use futures::StreamExt as _;
+use ullage_model::admin::prices::IncreaseState;
 use ullage_model::fat::rows::VendorState;
 
 /// Vendors asked at once for the places of their devices.
@@ -43,6 +44,7 @@ pub(super) async fn vendors(call: &Call, local_fats: &dyn LocalFats) -> Result<V
     let (plans, space) = upkeep.map(|it| (it.vendors, it.space)).unwrap_or_default();
     let space = &space;
     let (plans, now) = (&plans, call.store.status().await?.cluster_time);
+    let increases = &call.store.prices().await?.increases;
     let shown = rows.map(|(row, rooms)| async move {
         let paths = match call.parameter("device_paths") {
             Some("false") => Vec::new(),
@@ -56,8 +58,13 @@ pub(super) async fn vendors(call: &Call, local_fats: &dyn LocalFats) -> Result<V
             VendorState::Healthy => space.of(row.vendor),
             _ => &[],
         };
+        let increase = increases.iter().find(|it| it.vendor == row.vendor);
         let mut vendor = Vendor::new(row, rooms, &paths, plan);
         vendor.show_space(reported);
+        match increase {
+            Some(it) if it.state == IncreaseState::Pending => vendor.requested_price = Some(it.requested),
+            accepted => vendor.previous_price = accepted.map(|it| it.previous),
+        }
         vendor.quarantined_copies = quarantined.copies;
         vendor.quarantined_bytes = quarantined.bytes;
         vendor.version = known.map_or_else(String::new, |it| it.release.clone());

@@ -4,7 +4,9 @@ use super::accounts;
 use super::documents::document;
 use crate::api::admin::Call;
 use crate::api::admin::error::{AdminError, Result};
-use crate::api::admin::user_views::{Key, KeyDeleted, NewPolicy, NewUser, User, UserMade, UserPolicyView};
+use crate::api::admin::user_views::{
+    Key, KeyDeleted, NewPolicy, NewUser, User, UserDeleted, UserMade, UserPolicyView,
+};
 use crate::api::audit::{AUDIT, AuditLine};
 use crate::api::s3::call::{ANONYMOUS_NAME, ROOT_NAME};
 use crate::api::s3::limits::ACCESS_KEY_BYTES_MAX;
@@ -12,7 +14,7 @@ use http::StatusCode;
 use tracing::info;
 use ullage_model::limits::NAME_BYTES_MAX;
 use ullage_model::namespace::identity::{AccountId, IdentityCommand};
-use ullage_model::namespace::rows::UserRow;
+use ullage_model::namespace::rows::{ROOT_USER, UserRow};
 
 /// Shortest secret key.
 const SECRET_BYTES_MIN: usize = 8;
@@ -115,6 +117,23 @@ pub(super) async fn set_policy(call: &Call) -> Result<UserPolicyView> {
     let set = async { Ok(call.store.set_user_policy(row.user, policy.clone()).await?) };
     line.during(set, |error: &AdminError| error.code).await?;
     Ok(UserRow { policy, ..row }.into())
+}
+
+/// Deletes a user with its access keys and policies.
+pub(super) async fn delete(call: &Call) -> Result<UserDeleted> {
+    let name = call.required("user")?;
+    let user = match name {
+        ROOT_NAME => ROOT_USER,
+        name => find(call, name).await?.user,
+    };
+    let line = AuditLine::new(|outcome| {
+        info!(target: AUDIT, user = call.name, deleted = name, outcome, "user deletion");
+    });
+    let deleted = async { Ok(call.store.delete_user(user).await?) };
+    line.during(deleted, |error: &AdminError| error.code).await?;
+    Ok(UserDeleted {
+        deleted: name.to_owned(),
+    })
 }
 
 /// All access keys.

@@ -180,6 +180,7 @@ fn of_rejection(rejection: &Rejection) -> S3Error {
         | Rejection::SequenceAbandoned(_)
         | Rejection::NoSuchVendor(_)
         | Rejection::NotInvited
+        | Rejection::Admin(_)
         | Rejection::VendorRevoked(_)
         | Rejection::VendorNameTaken(_)
         | Rejection::LeaseClosed(_)

@@ -1,0 +1,43 @@
+//! The audit line for a price increase, which a vendor causes by registering.
+
+use super::{Metad, unavailable};
+use ullage_model::admin::prices::{self, IncreaseState, PriceIncreaseRow};
+use ullage_model::fat::query;
+use ullage_model::wire::chunk::PublicKey;
+use ullage_model::wire::metad::MetadError;
+use ullage_transport::vendor_names;
+
+/// The log target that gateways use for their audit lines.
+const AUDIT: &str = "ullage_audit";
+
+impl Metad {
+    /// The last unapproved increase of the vendor with `key`.
+    pub(super) fn price_increase(&self, key: &PublicKey) -> Result<Option<PriceIncreaseRow>, MetadError> {
+        let state = self.stale();
+        let Some(row) = query::vendor_by_key(&**state, key).map_err(unavailable)? else {
+            return Ok(None);
+        };
+        vendor_names::record(row.vendor, &row.name);
+        prices::increase(&**state, row.vendor).map_err(unavailable)
+    }
+}
+
+/// Writes an audit line if a registration has changed the vendor's unapproved increase.
+pub(super) fn audit(before: Option<PriceIncreaseRow>, after: Option<PriceIncreaseRow>) {
+    let Some(row) = after.filter(|_| after != before) else {
+        return;
+    };
+    let outcome = match row.state {
+        IncreaseState::Pending => "pending",
+        IncreaseState::Accepted(_) => "accepted",
+        IncreaseState::Withdrawn => "withdrawn",
+    };
+    tracing::info!(
+        target: AUDIT,
+        vendor = %row.vendor,
+        previous = row.previous,
+        requested = row.requested,
+        outcome,
+        "vendor price increase"
+    );
+}

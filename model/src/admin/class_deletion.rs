@@ -1,0 +1,344 @@
+//! Deleting a storage class that nothing uses.
+//!
+//! No counter or index says which rows name a class, and a command may read only a bounded number of rows. So the deletion scans
+//! the tables in several commands, and its cursor is replicated. The class stays usable meanwhile: [`watched`] sees the rows that
+//! every command writes, and discards the cursor if one of them uses the class. The next step then starts over and finds that
+//! use. The step that reaches the end therefore knows that there is no use, and deletes the class.
+
+use super::{ADMIN_LEVEL, AdminProblem};
+use crate::cluster_time::ClusterTime;
+use crate::codec::{encode_at, versioned};
+use crate::command::Reply;
+use crate::fat::cluster::STANDARD;
+use crate::fat::rows::{CopyState, LeaseRow, LeaseState, ReservationRow, StoredChunk};
+use crate::fat::{keys, query};
+use crate::ids::{BucketId, ReservationId};
+use crate::namespace;
+use crate::namespace::lifecycle::{self, BucketLifecycle};
+use crate::namespace::rows::{BucketRow, NullRow, UploadRow, UploadState, VersionEntry};
+use crate::rejection::Rejection;
+use crate::step::{At, ReadRows, Step, Stop, decode_row};
+use crate::store::{Change, Column, Direction, KeyRange, Read, StoreError};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use std::ops::{Bound, ControlFlow};
+
+/// Rows that one step reads.
+pub const ROWS_PER_STEP: usize = 2048;
+/// A step also ends after so many bytes, because a bucket's lifecycle rules can be large.
+const BYTES_PER_STEP: usize = 4 << 20;
+/// A scan that has not advanced for so long is discarded, so that commands are no longer watched.
+const ABANDONED_MS: u64 = 600_000;
+/// `Column::System`: the [`ClassScansRow`].
+const SCANS: &[u8] = b"class-scans";
+
+/// A kind of row that can name a class.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Table {
+    /// The lifecycle rules of buckets.
+    LifecycleRules,
+    /// Reservations.
+    Reservations,
+    /// Multipart uploads.
+    Uploads,
+    /// Object versions.
+    Versions,
+    /// Chunks, which can keep a class after their version has left it.
+    Chunks,
+    /// Leases. They come last because they end without the operator.
+    Leases,
+}
+
+impl Table {
+    const ALL: [Self; 6] = [
+        Self::LifecycleRules,
+        Self::Reservations,
+        Self::Uploads,
+        Self::Versions,
+        Self::Chunks,
+        Self::Leases,
+    ];
+
+    fn column_and_prefix(self) -> (Column, &'static [u8]) {
+        match self {
+            Self::LifecycleRules => (Column::Buckets, lifecycle::RULES),
+            Self::Reservations => (Column::Leases, keys::RESERVATIONS),
+            Self::Uploads => (Column::Uploads, b"u"),
+            Self::Versions => (Column::Versions, b""),
+            Self::Chunks => (Column::Chunks, b""),
+            Self::Leases => (Column::Leases, b"l"),
+        }
+    }
+
+    fn of_row(column: Column, key: &[u8]) -> Option<Self> {
+        Self::ALL.into_iter().find(|table| {
+            let (its_column, prefix) = table.column_and_prefix();
+            its_column == column && key.starts_with(prefix)
+        })
+    }
+
+    /// The classes that a row needs.
+    fn classes(self, key: &[u8], value: &[u8]) -> Result<Vec<String>, StoreError> {
+        let (column, _) = self.column_and_prefix();
+        let class = match self {
+            Self::LifecycleRules => {
+                let mut classes = Vec::new();
+                for rule in decode_row::<BucketLifecycle>(column, value)?.rules {
+                    classes.extend(rule.transitions.into_iter().map(|(_, class)| class));
+                    classes.extend(rule.noncurrent_transitions.into_iter().map(|(_, class)| class));
+                }
+                return Ok(classes);
+            }
+            Self::Reservations => {
+                let row: ReservationRow = decode_row(column, value)?;
+                row.ended.is_none().then_some(row.class)
+            }
+            Self::Uploads => {
+                let row: UploadRow = decode_row(column, value)?;
+                (!matches!(row.state, UploadState::Completed { .. })).then_some(row.class)
+            }
+            Self::Versions if namespace::keys::parse_version(key).is_some_and(|it| it.version.is_none()) => {
+                match decode_row(column, value)? {
+                    NullRow::Here(row) => Some(row.class),
+                    NullRow::At(_) => None,
+                }
+            }
+            Self::Versions => match decode_row(column, value)? {
+                VersionEntry::Object(row) => Some(row.class),
+                VersionEntry::DeleteMarker(_) => None,
+            },
+            Self::Chunks => {
+                let chunk: StoredChunk = decode_row(column, value)?;
+                let is_live = chunk
+                    .row
+                    .copies
+                    .iter()
+                    .any(|copy| copy.state != CopyState::Erasing);
+                is_live.then_some(chunk.class)
+            }
+            Self::Leases => {
+                let row: LeaseRow = decode_row(column, value)?;
+                (row.state == LeaseState::Open).then_some(row.class)
+            }
+        };
+        Ok(Vec::from_iter(class))
+    }
+
+    /// Describes a row for the operator.
+    fn describe(self, rows: &impl Read, key: &[u8], value: &[u8]) -> Result<ClassUse, StoreError> {
+        let bucket_name = |bucket: BucketId| -> Result<String, StoreError> {
+            let row: Option<BucketRow> = rows.row(Column::Buckets, &namespace::keys::bucket(bucket))?;
+            Ok(row.map_or_else(|| bucket.to_string(), |row| row.name))
+        };
+        let id = keys::tail(key).map_or(0, u64::from_be_bytes);
+        Ok(match self {
+            Self::LifecycleRules => ClassUse::LifecycleRule(bucket_name(BucketId(id))?),
+            Self::Reservations => ClassUse::Reservation(ReservationId(id)),
+            Self::Uploads => {
+                let row: UploadRow = decode_row(Column::Uploads, value)?;
+                ClassUse::Upload(bucket_name(row.bucket)?, row.key)
+            }
+            Self::Versions => {
+                let malformed = || StoreError::Inconsistent("a version's row key is malformed".to_owned());
+                let version = namespace::keys::parse_version(key).ok_or_else(malformed)?;
+                ClassUse::Object(bucket_name(version.bucket)?, version.key)
+            }
+            Self::Chunks => ClassUse::Chunk,
+            Self::Leases => ClassUse::Lease,
+        })
+    }
+}
+
+/// What prevents the deletion of a class.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum ClassUse {
+    /// The bucket's name.
+    #[error("a lifecycle rule of bucket {0} moves objects to it. Change the rule first")]
+    LifecycleRule(String),
+    /// An active reservation.
+    #[error("{0} reserves space for it. Return the reservation first")]
+    Reservation(ReservationId),
+    /// The bucket's name and the key.
+    #[error("a multipart upload to {0}/{1} uses it. Abort the upload first")]
+    Upload(String, String),
+    /// The bucket's name and the key.
+    #[error("a version of object {0}/{1} uses it. Delete its objects or move them to another class first")]
+    Object(String, String),
+    /// A chunk that is not being deleted yet.
+    #[error(
+        "chunks still use it, of objects that are being written, were just deleted, or are moving to another class. Try again \
+         later"
+    )]
+    Chunk,
+    /// An open lease.
+    #[error(
+        "a lease for it is open. Gateways return a lease two minutes after its last write, so try again then"
+    )]
+    Lease,
+}
+
+/// The cursor of one deletion. No row up to it uses the class.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClassScan {
+    /// The class's name.
+    pub class: String,
+    /// The table being scanned.
+    pub table: Table,
+    /// The key of the last row that was read.
+    pub after: Bytes,
+    /// When the cursor last advanced.
+    pub advanced: ClusterTime,
+}
+
+/// The deletions in progress, at most one for each class. The row exists only while there is one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClassScansRow(pub Vec<ClassScan>);
+
+versioned!(ClassScansRow);
+
+fn scans(rows: &impl Read) -> Result<Vec<ClassScan>, StoreError> {
+    let row: Option<ClassScansRow> = rows.row(Column::System, SCANS)?;
+    Ok(row.map(|row| row.0).unwrap_or_default())
+}
+
+fn encoded(scans: Vec<ClassScan>, level: u32) -> Option<Bytes> {
+    (!scans.is_empty()).then(|| encode_at(&ClassScansRow(scans), level))
+}
+
+/// One bounded step.
+pub(super) fn advance<R: Read>(step: &mut Step<'_, R>, name: &str) -> Result<Reply, Stop> {
+    if name == STANDARD {
+        return Err(AdminProblem::DefaultClass.into());
+    }
+    query::class(step, name)?.ok_or_else(|| Rejection::NoSuchClass(name.to_owned()))?;
+    query::defined_class(step, name)?.ok_or_else(|| AdminProblem::BuiltInClass(name.to_owned()))?;
+    let (own, mut scans): (Vec<_>, Vec<_>) = scans(step)?.into_iter().partition(|scan| scan.class == name);
+    let paused = find_use(step, name, own.first())?;
+    let more = paused.is_some();
+    match paused {
+        Some((table, after)) => scans.push(ClassScan {
+            class: name.to_owned(),
+            table,
+            after,
+            advanced: step.at.cluster_time,
+        }),
+        None => step.delete(Column::Classes, keys::class(name)),
+    }
+    match encoded(scans, step.level) {
+        Some(row) => step.put_bytes(Column::System, Bytes::from_static(SCANS), row),
+        None => step.delete(Column::System, Bytes::from_static(SCANS)),
+    }
+    Ok(Reply::Progress { more })
+}
+
+/// Reads on from the cursor, and rejects the command at the first use. Returns the new cursor, or `None` after the last table.
+fn find_use(
+    rows: &impl Read,
+    name: &str,
+    cursor: Option<&ClassScan>,
+) -> Result<Option<(Table, Bytes)>, Stop> {
+    let (mut rows_read, mut bytes_read) = (0, 0);
+    for table in Table::ALL {
+        let (column, prefix) = table.column_and_prefix();
+        let range = match cursor {
+            Some(cursor) if table < cursor.table => continue,
+            Some(cursor) if table == cursor.table => {
+                KeyRange::prefix(prefix).from(Bound::Excluded(cursor.after.clone()))
+            }
+            _ => KeyRange::prefix(prefix),
+        };
+        let mut last = None;
+        rows.scan(column, &range, Direction::Forward, &mut |key, value| {
+            rows_read += 1;
+            bytes_read += value.len();
+            let is_used = table
+                .classes(key, value)
+                .map(|all| all.iter().any(|it| it == name));
+            if matches!(is_used, Ok(false)) && rows_read < ROWS_PER_STEP && bytes_read < BYTES_PER_STEP {
+                return ControlFlow::Continue(());
+            }
+            last = Some((is_used, Bytes::copy_from_slice(key), value.to_vec()));
+            ControlFlow::Break(())
+        })?;
+        if let Some((is_used, key, value)) = last {
+            if is_used? {
+                return Err(
+                    AdminProblem::ClassInUse(name.to_owned(), table.describe(rows, &key, &value)?).into(),
+                );
+            }
+            return Ok(Some((table, key)));
+        }
+    }
+    Ok(None)
+}
+
+/// The sorted `changes` of a command, with one more if they invalidate a scan, or if a scan was abandoned.
+pub(crate) fn watched(
+    rows: &impl Read,
+    at: At,
+    level: u32,
+    mut changes: Vec<Change>,
+) -> Result<Vec<Change>, StoreError> {
+    if level < ADMIN_LEVEL || changes.is_empty() {
+        return Ok(changes);
+    }
+    let mut scans = scans(rows)?;
+    let before = scans.len();
+    if before == 0 {
+        return Ok(changes);
+    }
+    // A step of a deletion writes the row itself, and nothing that uses a class.
+    let Err(place) = changes.binary_search_by(|it| (it.column, &it.key[..]).cmp(&(Column::System, SCANS)))
+    else {
+        return Ok(changes);
+    };
+    scans.retain(|scan| at.cluster_time.since(scan.advanced) < ABANDONED_MS);
+    for Change { column, key, value } in &changes {
+        if let (Some(table), Some(value)) = (Table::of_row(*column, key), value) {
+            let used = table.classes(key, value)?;
+            scans.retain(|scan| !used.contains(&scan.class));
+        }
+    }
+    if scans.len() < before {
+        let change = Change {
+            column: Column::System,
+            key: Bytes::from_static(SCANS),
+            value: encoded(scans, level),
+        };
+        changes.insert(place, change);
+    }
+    Ok(changes)
+}
+
+/// Every class that a row needs exists, and no row before a deletion's cursor needs that class.
+pub(super) fn check_invariants(rows: &impl Read) -> Result<(), StoreError> {
+    let scans = scans(rows)?;
+    let mut existing = std::collections::BTreeSet::new();
+    for table in Table::ALL {
+        let (column, prefix) = table.column_and_prefix();
+        let mut found = Vec::new();
+        rows.scan(
+            column,
+            &KeyRange::prefix(prefix),
+            Direction::Forward,
+            &mut |key, value| {
+                found.push((key.to_vec(), table.classes(key, value)));
+                ControlFlow::Continue(())
+            },
+        )?;
+        for (key, classes) in found {
+            // Chunks from before format level 3 name no class.
+            for class in classes?.into_iter().filter(|class| !class.is_empty()) {
+                let was_missed = |scan: &ClassScan| {
+                    scan.class == class && (table, &key[..]) <= (scan.table, &scan.after[..])
+                };
+                let is_deleted = existing.insert(class.clone()) && query::class(rows, &class)?.is_none();
+                if is_deleted || scans.iter().any(was_missed) {
+                    let what = format!("a row of {table:?} uses class {class}, which counts as unused");
+                    return Err(StoreError::Inconsistent(what));
+                }
+            }
+        }
+    }
+    Ok(())
+}

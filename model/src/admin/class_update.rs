@@ -1,0 +1,61 @@
+//! Changing some settings of a class. The changes apply to the stored rule, so concurrent updates of different settings
+//! all take effect.
+
+use crate::command::Reply;
+use crate::fat::rows::majority;
+use crate::fat::{class, query};
+use crate::rejection::Rejection;
+use crate::step::{Step, Stop};
+use crate::store::Read;
+use serde::{Deserialize, Serialize};
+
+/// A new value for one field of a `ClassRow`. `None` and the empty list remove a constraint.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ClassChange {
+    /// The replication factor.
+    Copies(u32),
+    /// The write quorum; `None` is a majority of the copies.
+    Least(Option<u32>),
+    /// Distinct zones.
+    Zones(u32),
+    /// The required device class.
+    DeviceClass(Option<String>),
+    /// In millionths per GiB and month.
+    MaxPrice(Option<u64>),
+    /// The minimum number of pieces per copy.
+    Pieces(u32),
+    /// Plaintext bytes of a chunk.
+    ChunkBytes(u64),
+    /// The allowed regions.
+    Regions(Vec<String>),
+    /// The round trip from the writing gateway.
+    MaxLatencyMs(Option<u32>),
+    /// In parts per million.
+    MinAvailability(Option<u32>),
+}
+
+/// A built-in class without a definition gets one, starting from the rule of `STANDARD`.
+pub(super) fn update<R: Read>(
+    step: &mut Step<'_, R>,
+    name: &str,
+    changes: &[ClassChange],
+) -> Result<Reply, Stop> {
+    let mut row = query::class(step, name)?.ok_or_else(|| Rejection::NoSuchClass(name.to_owned()))?;
+    let mut least = Some(row.least);
+    for change in changes.iter().cloned() {
+        match change {
+            ClassChange::Copies(copies) => row.copies = copies,
+            ClassChange::Least(quorum) => least = quorum,
+            ClassChange::Zones(zones) => row.zones = zones,
+            ClassChange::DeviceClass(device_class) => row.device_class = device_class,
+            ClassChange::MaxPrice(price) => row.max_price = price,
+            ClassChange::Pieces(pieces) => row.pieces = pieces,
+            ClassChange::ChunkBytes(bytes) => row.chunk_bytes = bytes,
+            ClassChange::Regions(regions) => row.bounds.regions = regions,
+            ClassChange::MaxLatencyMs(ms) => row.bounds.max_latency_ms = ms,
+            ClassChange::MinAvailability(parts) => row.bounds.min_availability = parts,
+        }
+    }
+    row.least = least.unwrap_or(majority(row.copies));
+    class::set(step, &row)
+}
