@@ -12,6 +12,7 @@ metad.replicas: 1
 metad.config: {raft_heartbeat_ms: 200}
 gateway.config: {upload_memory: 1GiB}
 vendor.config: {scrub_rate: 16MiB}
+vendor.persistence.keepFree: 10%
 vendor.kind: DaemonSet
 vendor.hostPaths: [{path: /mnt/changed}]
 service.type: NodePort

@@ -14,7 +14,7 @@ vendor:
   nodeSelector: {storage: "yes"}
   hostPaths:
     - {path: /mnt/disk1, capacity: 500GiB}
-    - {path: /mnt/disk2, class: hdd}
+    - {path: /mnt/disk2, class: hdd, keepFree: 10%}
 tls: {enabled: true, certSecret: s3-tls, host: s3.example.com, caKey: ca.crt}
 backup: {enabled: true, existingClaim: backups}
 ingress: {enabled: true, hosts: [s3.example.com]}

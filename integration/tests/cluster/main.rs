@@ -35,6 +35,7 @@ mod placement;
 mod races;
 mod restart;
 mod seats;
+mod shared_disks;
 mod tenant_limits;
 mod upkeep;
 mod vendor_returns;

@@ -23,7 +23,7 @@ const FIELDS: &str = "\
     status|/chunks|full moving degraded last lost
     status|/room|capacity free reserved leased used erasing
     vendor list|/0|vendor name state plan version leaving address owner region zone rack price room rooms devices
-    vendor list|/0/devices/0|device class capacity free state path
+    vendor list|/0/devices/0|device class capacity free state path file_system_free keep_free
     class list|/0|name copies least zones device_class max_price regions max_latency_ms min_availability pieces chunk_bytes
     bucket list|/0|name region created_ms versioning objects versions delete_markers bytes uploads part_bytes
     bucket show cellar||name objects bytes quota_bytes quota_objects

@@ -98,7 +98,12 @@ async fn wait_for_room(admin: &Admin, before: &Status) -> anyhow::Result<Status>
 #[tokio::test(flavor = "multi_thread")]
 async fn room_and_tables_agree_after_uploads_were_cut_off() -> anyhow::Result<()> {
     let seed = seed::announce("room_and_tables_agree_after_uploads_were_cut_off");
-    let standalone = Standalone::start_default().await?;
+    // The default capacity would follow the free space of a disk that other tests write to.
+    let options = Options {
+        device_capacity: Some(1 << 30),
+        ..Options::default()
+    };
+    let standalone = Standalone::start(options).await?;
     let (s3, admin) = (standalone.s3()?, Admin::of(&standalone)?);
     s3.create_bucket(BUCKET).await?;
     let kept = Content::new(seed, "kept", 20 * MIB);

@@ -141,7 +141,7 @@ impl FreeSpace {
             let old = committed.iter().find(|old| old.device == new.device);
             old.is_some_and(|old| {
                 let drift = old.capacity.abs_diff(new.capacity);
-                drift > step || drift > 0 && new.free == 0 && old.free > 0
+                drift > step || drift > 0 && new.free == 0
             })
         };
         let is_due = known
