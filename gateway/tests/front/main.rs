@@ -22,6 +22,7 @@ mod encryption;
 mod ending;
 mod forms;
 mod half_credentials;
+mod health;
 mod hostile;
 mod iam;
 mod inventory;

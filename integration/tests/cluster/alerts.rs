@@ -140,9 +140,12 @@ async fn metadata_without_a_leader_shows_and_clears() -> anyhow::Result<()> {
     ensure!(s3.put(BUCKET, "refused", Body::Bytes(b"x")).await.is_err());
     ensure!(answered(&cluster, "503").await? > before, "no 503 was counted");
     let told = doctor(&cluster)?;
+    ensure!(told.contains("WRONG   metadata_no_quorum: "), "{told}");
+    let status = cluster.admin(0).output(&["status"])?;
     ensure!(
-        told.contains("WRONG") && told.contains("metadata nodes"),
-        "{told}"
+        status.status.code() == Some(1)
+            && String::from_utf8_lossy(&status.stdout).contains("critical metadata_no_quorum: "),
+        "{status:?}"
     );
 
     for index in killed {
@@ -159,9 +162,12 @@ async fn metadata_without_a_leader_shows_and_clears() -> anyhow::Result<()> {
     // That write needed no vendor: they may not have found the new leader yet.
     cluster.wait_for_vendors(cluster.agents.len()).await?;
     cluster.admin(0).wait_until_healthy(SHOWS_WITHIN).await?;
-    let told = doctor(&cluster)?;
-    ensure!(told.ends_with("All is well.\n"), "{told}");
-    Ok(())
+    settle::until(SHOWS_WITHIN, async || {
+        let told = doctor(&cluster)?;
+        ensure!(told.ends_with("All is well.\n"), "{told}");
+        Ok(())
+    })
+    .await
 }
 
 /// What `ullage admin doctor` says.

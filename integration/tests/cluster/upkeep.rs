@@ -114,12 +114,15 @@ async fn a_lost_vendor_stops_no_write_and_its_copies_are_made_again() -> anyhow:
         "4 writes took {:?}",
         killed.elapsed()
     );
-    let status = admin.status()?;
-    ensure!(
-        !status.healthy && status.summary.contains("lack a copy"),
-        "{}",
-        status.summary
-    );
+    settle::until(WHOLE_WITHIN, async || {
+        let status = admin.status()?;
+        ensure!(
+            !status.healthy && status.finding("data_under_replicated").is_some(),
+            "{status:?}"
+        );
+        Ok(())
+    })
+    .await?;
     wait_for_state(&admin, "vendor-1", "dead").await?;
     stored.check("with two vendors of three").await?;
 

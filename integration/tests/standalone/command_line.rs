@@ -18,9 +18,10 @@ const ANN: &str = "--access-key ann-key --secret-key ann-secret";
 const FIELDS: &str = "\
     ||state summary endpoint console status next
     |/next/0|command why
-    status||summary healthy checking chunks surveying oldest_ms moves waiting vendors room s3 inventories
+    status||summary healthy checking findings chunks surveying oldest_ms moves waiting vendors room s3 inventories
     status||cluster epoch node leader term applied_index cluster_time_ms sessions leases erase_backlog release_queue
-    status|/chunks|full moving degraded last lost
+    status|/chunks|full moving degraded last lost unreadable unreadable_is_lower_bound
+    status|/findings/0|code severity unhealthy subject cause next_step
     status|/room|capacity free reserved leased used erasing
     vendor list|/0|vendor name state plan version leaving address owner region zone rack price room rooms devices
     vendor list|/0/devices/0|device class capacity free state path file_system_free keep_free

@@ -19,6 +19,7 @@ use ullage_integration::admin_json::Admin;
 use ullage_integration::clients::skip;
 use ullage_integration::daemon::{output_within, ready_deadline, ullage};
 use ullage_integration::faults::{clock_off_by, wrong_clock};
+use ullage_integration::settle;
 use ullage_integration::standalone::{Options, Standalone};
 
 /// `ullage admin doctor` of a store, with the store's keys.
@@ -155,12 +156,16 @@ async fn each_fault_is_told_with_its_remedy() -> anyhow::Result<()> {
         "{refused:?}"
     );
 
-    // Too few vendors: told by the look at the classes, and by the object that cannot be stored.
+    // Too few vendors: reported by a finding, and by the object that cannot be stored.
     admin.run(&["class", "set", "STANDARD", "--copies", "5", "--least", "5"])?;
-    let found = faults(&mut doctor(&store, &[])?)?;
-    ensure!(found.len() == 2, "{found:#?}");
+    let found = settle::until(settle::deadline(), async || {
+        let found = faults(&mut doctor(&store, &[])?)?;
+        ensure!(found.len() == 2, "{found:#?}");
+        Ok(found)
+    })
+    .await?;
     ensure!(
-        found[0].contains("wants 5 copies") && found[0].contains("and 3 are there"),
+        found[0].starts_with("class_unwritable: class STANDARD") && found[0].contains("5 vendors"),
         "{found:#?}"
     );
     ensure!(

@@ -11,7 +11,6 @@ use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::store::{Read, StoreError};
 use ullage_model::units::in_words;
 
-/// The same threshold as the alert `UllageRoomLow`.
 const FREE_PERCENT_LOW: u128 = 15;
 
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {

@@ -12,7 +12,7 @@ use ullage_model::units::in_words;
 
 /// A gateway renews its session three times per `SESSION_MS`. One that has missed two renewals has stopped.
 const GATEWAY_SILENT_MS: u64 = SESSION_MS * 5 / 6;
-/// A day, and two hours for a nightly backup to finish. The alert `UllageBackupOld` has the same threshold.
+/// A day, and two hours for a nightly backup to finish.
 const BACKUP_OLD_MS: u64 = 26 * 3_600_000;
 
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {

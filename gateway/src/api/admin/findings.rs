@@ -109,7 +109,7 @@ pub(super) fn fallback_for_chunks(chunks: ChunkCounts) -> Vec<Finding> {
 /// The finding about a vendor that has not been removed, for a leader that reports none.
 pub(super) fn fallback_for_vendor(row: &VendorRow, has_copies: bool, is_distrusted: bool) -> Option<Finding> {
     let has_failed_device = row.devices.iter().any(|device| device.state == DeviceState::Gone);
-    let (code, what) = if has_copies && row.state != VendorState::Healthy {
+    let (code, what) = if row.state != VendorState::Healthy {
         (Code::VendorOffline, "is offline")
     } else if has_copies && has_failed_device {
         (Code::DeviceFailed, "has a failed device")

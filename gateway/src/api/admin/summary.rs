@@ -1,10 +1,8 @@
 //! The leader's health report in one sentence.
 
-use ullage_model::fat::rows::{ChunkCounts, MoveReason};
+use ullage_model::fat::rows::ChunkCounts;
 use ullage_model::health::{Code, Finding, HealthReport, Severity, Unreadable};
-use ullage_model::limits::CHUNK_BYTES_DEFAULT;
 use ullage_model::units::in_words;
-use ullage_model::wire::upkeep::UpkeepReply;
 
 /// The sentence quotes at most this many findings.
 const CAUSES_MAX: usize = 3;
@@ -21,7 +19,8 @@ pub(super) struct Facts<'a> {
     /// A placement scan is running, because a vendor, a class or the format level has changed.
     pub(super) checking: bool,
     pub(super) report: &'a HealthReport,
-    pub(super) upkeep: &'a UpkeepReply,
+    /// `None` at format levels that do not count chunks.
+    pub(super) chunks: Option<ChunkCounts>,
 }
 
 pub(super) fn count(number: u64, noun: &str) -> String {
@@ -58,9 +57,7 @@ pub(super) fn summary(facts: &Facts<'_>) -> (String, Verdict) {
             false => "at risk",
         };
         let causes = causes(findings.iter().filter(|finding| finding.unhealthy));
-        let repair = repair_time(facts.upkeep).map(|time| format!("; repair is running, {time} left"));
-        let line = format!("{state}: {causes}{}", repair.unwrap_or_default());
-        return (line, Verdict::AtRisk);
+        return (format!("{state}: {causes}"), Verdict::AtRisk);
     }
     let store = format!(
         "{}, {} of {} used",
@@ -76,7 +73,7 @@ pub(super) fn summary(facts: &Facts<'_>) -> (String, Verdict) {
         causes if causes.is_empty() => causes,
         causes => format!("; warning: {causes}"),
     };
-    let Some(chunks) = facts.upkeep.chunks else {
+    let Some(chunks) = facts.chunks else {
         return (format!("healthy: {store}{warnings}"), Verdict::Healthy);
     };
     if facts.checking {
@@ -99,21 +96,6 @@ fn causes<'a>(mut findings: impl Iterator<Item = &'a Finding>) -> String {
         0 => quoted.join("; "),
         more => format!("{}; and {more} more", quoted.join("; ")),
     }
-}
-
-/// An estimate of the time until every chunk has its copies; `None` unless repair is running.
-fn repair_time(upkeep: &UpkeepReply) -> Option<String> {
-    let missing = upkeep.chunks.map_or(0, |chunks| chunks.last + chunks.degraded);
-    let repairs = || upkeep.moves.iter().filter(|done| done.why == MoveReason::Repair);
-    if missing == 0 || repairs().all(|done| done.in_flight == 0) {
-        return None;
-    }
-    let (copies, bytes) = repairs().fold((0, 0), |(copies, bytes), done| {
-        (copies + done.copies, bytes + done.bytes)
-    });
-    let average = bytes.checked_div(copies).unwrap_or(CHUNK_BYTES_DEFAULT);
-    let rate = upkeep.vendors.iter().map(|vendor| vendor.bytes_per_second).sum();
-    time_left(missing.saturating_mul(average), rate)
 }
 
 /// Numbers of chunks as the API answers them.
@@ -154,7 +136,6 @@ mod tests {
     use super::{Facts, Verdict, in_words, summary, time_left};
     use ullage_model::fat::rows::ChunkCounts;
     use ullage_model::health::{Code, Finding, HealthReport, Subject};
-    use ullage_model::wire::upkeep::{UpkeepReply, UpkeepReply2};
 
     /// The summary of findings whose causes are their codes.
     fn summary_of(codes: &[Code], checking: bool) -> (String, Verdict) {
@@ -163,22 +144,13 @@ mod tests {
             findings: codes.iter().map(finding).collect(),
             ..HealthReport::default()
         };
-        let upkeep = UpkeepReply::from(UpkeepReply2 {
-            chunks: Some(ChunkCounts::default()),
-            surveying: false,
-            vendors: Vec::new(),
-            moves: Vec::new(),
-            waiting: Vec::new(),
-            oldest_ms: None,
-            backup: None,
-        });
         summary(&Facts {
             vendors: 4,
             used: 12_300 << 30,
             capacity: 40 << 40,
             checking,
             report: &report,
-            upkeep: &upkeep,
+            chunks: Some(ChunkCounts::default()),
         })
     }
 

@@ -192,7 +192,7 @@ pub(super) async fn upkeep_of(
         capacity,
         checking: reply.surveying || swept,
         report: &report,
-        upkeep: &reply,
+        chunks: reply.chunks,
     };
     let (summary, verdict) = summary(&facts);
     let mut quarantined = Quarantined::default();

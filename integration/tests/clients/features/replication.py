@@ -7,7 +7,7 @@ import sys
 from boto3.s3.transfer import TransferConfig
 
 from common import client, refused, until
-from targets import add_target, admin, headline
+from targets import add_target, admin, finding_codes
 
 url, access_key, secret_key = sys.argv[1:]
 near = client()
@@ -50,17 +50,16 @@ inventory = {
     "Destination": {"S3BucketDestination": {"Bucket": "arn:aws:s3:::source", "Format": "CSV"}},
 }
 near.put_bucket_inventory_configuration(Bucket="source", Id="refused", InventoryConfiguration=inventory)
-until("the status tells of the target", lambda: "1 target is failing" in headline())
-until("the status tells of the inventory", lambda: "1 inventory is failing" in headline())
+until("the status tells of the target", lambda: "delivery_failing" in finding_codes())
+until("the status tells of the inventory", lambda: "inventory_failing" in finding_codes())
 until("the reason shows", lambda: "versioning is not enabled" in str(admin("replication", "status", "source")))
-assert "failing" not in admin("status")["summary"]
 assert near.head_object(Bucket="source", Key="large")["ReplicationStatus"] == "PENDING"
 assert far.list_objects_v2(Bucket="replicas")["KeyCount"] == 0
 near.delete_bucket_inventory_configuration(Bucket="source", Id="refused")
 far.put_bucket_versioning(Bucket="replicas", VersioningConfiguration={"Status": "Enabled"})
 admin("target", "test", "far")
 until("all is replicated", is_through)
-assert "failing" not in headline()
+until("the findings clear", lambda: not {"delivery_failing", "inventory_failing"} & finding_codes())
 for key in ["older", "large"]:
     here = near.get_object(Bucket="source", Key=key, ChecksumMode="ENABLED")
     there = far.get_object(Bucket="replicas", Key=key, ChecksumMode="ENABLED")

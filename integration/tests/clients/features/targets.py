@@ -18,6 +18,6 @@ def add_target(*arguments: str, secret: str) -> str:
     return str(admin("target", "add", *arguments, "--secret-file", "secret")["arn"])
 
 
-def headline() -> str:
-    """The sentence that `status` begins with."""
-    return subprocess.check_output([os.environ["ULLAGE_BIN"], "admin", "status"], text=True).splitlines()[0]
+def finding_codes() -> set[str]:
+    """The codes of the store's health findings."""
+    return {finding["code"] for finding in admin("status")["findings"]}

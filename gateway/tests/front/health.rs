@@ -1,0 +1,49 @@
+//! `/v1/status` when no leader reports findings: the fake metadata service responds like an earlier release, or not at all.
+
+use super::Gateway;
+use super::metad::MetadFaults;
+use serde_json::json;
+use ullage_model::command::{Command, Reply};
+use ullage_model::fat::rows::VendorState;
+use ullage_model::ids::VendorId;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn offline_vendor_is_a_finding_under_an_older_leader() {
+    let gateway = Gateway::start().await;
+    let admin = gateway.admin_client();
+    let status = admin.send("GET", "/v1/status", &[], b"").await.expect(200).json();
+    assert_eq!(
+        (&status["healthy"], &status["findings"]),
+        (&json!(true), &json!([]))
+    );
+
+    let (vendor, state) = (VendorId(1), VendorState::Stale);
+    assert_eq!(
+        gateway.metad.command(&Command::SetVendorState { vendor, state }),
+        Reply::Done
+    );
+    let status = admin.send("GET", "/v1/status", &[], b"").await.expect(200).json();
+    assert_eq!(status["healthy"], false, "{status}");
+    assert_eq!(status["findings"][0]["code"], "vendor_offline", "{status}");
+    assert_eq!(
+        status["findings"][0]["subject"],
+        json!({"kind": "vendor", "name": "vendor 0", "vendor": 1})
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_quorum_is_a_503_with_a_finding_for_the_root_user() {
+    let gateway = Gateway::start().await;
+    let admin = gateway.admin_client();
+    gateway.metad.set_faults(MetadFaults {
+        unavailable: 100,
+        ..MetadFaults::default()
+    });
+    let status = admin.send("GET", "/v1/status", &[], b"").await.expect(503).json();
+    assert_eq!(status["code"], "Unavailable", "{status}");
+    assert_eq!(status["healthy"], false, "{status}");
+    assert_eq!(status["findings"][0]["code"], "metadata_no_quorum", "{status}");
+
+    let unsigned = admin.unsigned("GET", "/v1/status").await.expect(403).json();
+    assert!(unsigned.get("findings").is_none(), "{unsigned}");
+}
