@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Gets the clients and tools that the tests run into target/test-tools: what PyPI has in a Python environment
-# (requirements.txt), the clients for JavaScript beside it (package-lock.json); the AWS CLI 2, rclone, restic, s3fs,
+# (requirements.txt), the clients for JavaScript beside it (package-lock.json); the AWS CLI 2, rclone, restic, s3fs, bindfs,
 # Amazon's SDKs for Ruby and Go, Chromium, nats-server, systemd-nspawn, strace, curl, the ext4, XFS and Btrfs tools,
 # iproute2, nftables and promtool from Debian's packages; MinIO's client and server from conda-forge.
 # What cannot be had is named: its tests then skip loudly, or fail where CI=true.
@@ -42,6 +42,7 @@ go_libraries=/usr/share/gocode
 missing=()
 has_version aws aws-cli/2. || missing+=(awscli)
 command -v restic >/dev/null 2>&1 || missing+=(restic)
+command -v bindfs >/dev/null 2>&1 || missing+=(bindfs)
 command -v s3fs >/dev/null 2>&1 || missing+=(s3fs)
 command -v node >/dev/null 2>&1 || missing+=(nodejs)
 command -v npm >/dev/null 2>&1 || missing+=(npm)

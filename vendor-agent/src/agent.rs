@@ -16,6 +16,7 @@ use crate::leases::Leases;
 use crate::leaving::Leaving;
 use crate::local_fat::{CopyEntry, LocalFat};
 use crate::metrics::{Failure, Metrics};
+use crate::mounts::Mounts;
 use crate::opening;
 use crate::quarantine::Quarantine;
 use crate::read::Buffers;
@@ -32,14 +33,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 use std::time::Duration;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use ullage_model::ids::{ClusterId, CopyId, DeviceId, Epoch, SessionId, VendorId};
 use ullage_model::wire::chunk::{ChunkRefusal, PublicKey};
 use ullage_model::wire::upkeep::Relief;
 
-/// Reads that may wait for a medium at the same time.
-const BLOCKING_READS: usize = 32;
 /// How often chunks in flight are looked for at the stop.
 const IDLE_LOOK: Duration = Duration::from_millis(10);
 
@@ -79,7 +78,7 @@ pub struct Agent {
     pub(crate) scrubbed: Shared<Scrubbed>,
     /// The devices of the settings; held while devices are opened or closed.
     pub(crate) wanted: tokio::sync::Mutex<Vec<Configured>>,
-    pub(crate) blocking_reads: Arc<Semaphore>,
+    pub(crate) mounts: Mounts,
     pub(crate) read_buffers: Arc<Buffers>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) workers: Workers,
@@ -154,6 +153,7 @@ impl Agent {
         let index = LocalFat::open(&data_dir.index_path(), &environment.index, config.index_memory)?;
         let fat = Arc::new(index);
         let metrics = Arc::new(Metrics::new(&environment.registry)?);
+        let mounts = Mounts::default();
         let injected = environment.devices.is_some();
         let to_start = match environment.devices {
             Some(devices) => devices
@@ -164,16 +164,21 @@ impl Agent {
                     device: Some(device),
                 })
                 .collect(),
-            None => opening::open_devices(&config.name, &config.device, &mut data_dir)?,
+            None => opening::open_devices(&config.name, &config.device, &mut data_dir, &mounts)?,
         };
         let wanted = match injected {
             true => Vec::new(),
             false => Configured::all(&config.device, &to_start),
         };
         Configured::show(&wanted, &metrics);
-        let to_start = to_start
-            .into_iter()
-            .map(|start| opening::replay(&fat, start, &metrics))
+        let to_start = (0..)
+            .zip(to_start)
+            .map(
+                |(index, start)| match config.device.get(index).filter(|_| !injected) {
+                    Some(device) => opening::replay_at(&device.path, &mounts, &fat, start, &metrics),
+                    None => opening::replay(&fat, start, &metrics),
+                },
+            )
             .collect();
         let leases = Arc::new(Leases::new(fat.closed()?));
         let key = data_dir.key().clone();
@@ -230,7 +235,7 @@ impl Agent {
             relief: Shared::default(),
             scrubbed: Shared::default(),
             wanted: tokio::sync::Mutex::new(wanted),
-            blocking_reads: Arc::new(Semaphore::new(BLOCKING_READS)),
+            mounts,
             read_buffers: Arc::default(),
             metrics,
             workers,
@@ -304,17 +309,14 @@ impl Agent {
 
     /// Stops the workers after what is queued is written, and writes the index out. Blocks. Later chunks are
     /// refused.
-    ///
-    /// # Errors
-    /// When the index cannot be flushed: the next start replays more.
-    pub fn close(&self) -> Result<(), AgentError> {
+    pub fn close(&self) {
         self.refuse();
         self.devices.stop().into_iter().for_each(Worker::join);
         self.signer.stop();
         if let Some(worker) = lock(&self.signer_worker).take() {
             worker.join();
         }
-        self.fat.flush()
+        self.fat.flush();
     }
 
     /// As [`Agent::close`], for callers that must not block.
@@ -325,7 +327,7 @@ impl Agent {
         let signer = lock(&self.signer_worker).take();
         self.end(signer).await?;
         let agent = Arc::clone(self);
-        self.workers.blocking(move || agent.fat.flush()).await?
+        self.workers.blocking(move || agent.fat.flush()).await
     }
 
     /// Waits for workers that were told to end.
@@ -405,11 +407,7 @@ impl Agent {
 impl Drop for Agent {
     fn drop(&mut self) {
         match self.workers {
-            Workers::Threads => {
-                if let Err(error) = self.close() {
-                    tracing::warn!(%error, "cannot flush the index");
-                }
-            }
+            Workers::Threads => self.close(),
             // Dropped before it was shut, it has crashed: nothing more is written.
             Workers::Tasks { .. } => {
                 self.devices.stop();

@@ -140,7 +140,7 @@ impl Compactor {
 
     async fn round(&self, memory: &mut Memory, dead: &[Location]) -> Result<(), AgentError> {
         self.device.release(dead)?;
-        self.flush_index(memory)?;
+        self.flush_index(memory);
         while !self.stopping.load(Ordering::Relaxed) {
             let segments = self.device.segments();
             // The rows are read last: they have all that was written to segments before this one.
@@ -177,13 +177,12 @@ impl Compactor {
     }
 
     /// A start replays what was written since the last flush: after each sealed segment there is a flush.
-    fn flush_index(&self, memory: &mut Memory) -> Result<(), AgentError> {
+    fn flush_index(&self, memory: &mut Memory) {
         let sealed = self.device.segments().iter().filter(|info| info.sealed).count();
         if sealed > memory.sealed {
-            self.fat.flush()?;
+            self.fat.flush();
         }
         memory.sealed = sealed;
-        Ok(())
     }
 
     fn is_short(&self, segments: &[SegmentInfo]) -> bool {
@@ -298,10 +297,14 @@ impl Compactor {
 
     async fn keep_erased(&self, location: Location, items: Vec<ErasedItem>) -> Result<(), AgentError> {
         let own = |device: DeviceId, segment: u64| device == self.device.id() && segment == location.segment;
+        // The files of a degraded index still list the deleted pieces. After a restart only these tombstones remove them.
+        let keep_all = self.fat.is_degraded();
         let (needed, done): (Vec<ErasedItem>, Vec<ErasedItem>) = items.into_iter().partition(|item| {
-            item.killed
-                .iter()
-                .any(|&(device, segment)| !own(device, segment) && self.exists.may_exist(device, segment))
+            keep_all
+                || item
+                    .killed
+                    .iter()
+                    .any(|&(device, segment)| !own(device, segment) && self.exists.may_exist(device, segment))
         });
         if !needed.is_empty() {
             let applied = Applied::MovedErased(needed.clone(), location);

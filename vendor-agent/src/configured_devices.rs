@@ -1,6 +1,7 @@
 //! Devices that come and go while the agent runs: a directory that vanishes (unmounted, pulled) takes its device
 //! away at once; when it is back with its marker, the device is opened anew, replayed and in use again. Settings
-//! that are read again bring and take away devices the same way.
+//! that are read again bring and take away devices the same way. A device whose mount hung returns once its blocked
+//! calls have ended.
 
 use crate::agent::Agent;
 use crate::config::DeviceConfig;
@@ -8,7 +9,8 @@ use crate::device::{DeviceError, data_dir};
 use crate::devices::ToStart;
 use crate::error::AgentError;
 use crate::metrics::Metrics;
-use crate::opening::{check_devices, marker, open_device, replay};
+use crate::monitor::unresponsive;
+use crate::opening::{check_devices, identify, marker, read_marker, replay_at};
 use crate::sync::lock;
 use std::sync::Arc;
 use std::time::Duration;
@@ -93,6 +95,7 @@ impl Agent {
         let mut before = Vec::new();
         loop {
             sleep(PERIOD).await;
+            self.recover_index().await;
             // Held from the look on: what it saw still holds when it is acted upon.
             let mut wanted = self.wanted.lock().await;
             let agent = Arc::clone(self);
@@ -114,7 +117,7 @@ impl Agent {
                 match self.bring_back(known).await {
                     Ok(()) => known.said = None,
                     // Not in place yet; that it is gone was said when it went.
-                    Err(AgentError::Device(DeviceError::Gone { .. })) => {}
+                    Err(AgentError::Device(DeviceError::Gone { .. }) | AgentError::Unresponsive(_)) => {}
                     Err(error) => {
                         let error = error.to_string();
                         if known.said.as_ref() != Some(&error) {
@@ -127,18 +130,43 @@ impl Agent {
         }
     }
 
+    /// Tries to write a degraded index to its disk.
+    async fn recover_index(&self) {
+        if !self.fat.is_degraded() {
+            return;
+        }
+        let fat = Arc::clone(&self.fat);
+        let recovered = self.workers.blocking(move || fat.recover()).await;
+        if let Err(error) = recovered.and_then(|recovered| recovered) {
+            tracing::debug!(%error, "the index still cannot be written");
+        }
+    }
+
     /// Opens a device that is gone anew, if it is in place again.
     async fn bring_back(self: &Arc<Self>, known: &Configured) -> Result<(), AgentError> {
         let agent = Arc::clone(self);
         let (path, id) = (known.config.path.clone(), known.id);
+        if self.devices.is_hung(id) {
+            self.end(self.devices.retire(id)).await?;
+        }
+        if self.devices.is_blocked(id) {
+            return Err(unresponsive(id).into());
+        }
         let in_place = move || {
             let expected = marker(id, &lock(&agent.data_dir));
-            data_dir::check_device(&path, &expected)
+            let checked = path.clone();
+            agent
+                .mounts
+                .run(&path, move || data_dir::check_device(&checked, &expected))
         };
         self.workers.blocking(in_place).await??;
         self.end(self.devices.retire(id)).await?;
         self.bring(known.config.clone(), Vec::new()).await?;
-        tracing::info!(device = %id, path = %known.config.path.display(), "device is back");
+        if self.devices.get(id).is_ok() {
+            tracing::info!(device = %id, path = %known.config.path.display(), "device is back");
+            // The replay may have found pieces of writes that were aborted.
+            self.settle_soon();
+        }
         Ok(())
     }
 
@@ -150,16 +178,25 @@ impl Agent {
     ) -> Result<DeviceId, AgentError> {
         let agent = Arc::clone(self);
         let opening = move || {
-            let mut data_dir = lock(&agent.data_dir);
-            let start = open_device(&agent.config.name, &config, &mut data_dir, &taken)?;
-            data_dir.save_devices()?;
-            drop(data_dir);
-            let start = replay(&agent.fat, start, &agent.metrics);
-            let id = start.id;
-            Ok::<(DeviceId, ToStart), AgentError>((id, start))
+            // The data directory is never locked while the device's file system is accessed.
+            let found = read_marker(&config, &agent.mounts);
+            let name = &agent.config.name;
+            let identified = identify(name, &config, found, &mut lock(&agent.data_dir), &taken)?;
+            let id = identified.id();
+            let start = if agent.devices.is_blocked(id) {
+                let class = config.class.clone();
+                ToStart {
+                    id,
+                    class,
+                    device: None,
+                }
+            } else {
+                identified.open(&agent.mounts)?
+            };
+            lock(&agent.data_dir).save_devices()?;
+            let start = replay_at(&config.path, &agent.mounts, &agent.fat, start, &agent.metrics);
+            agent.devices.put(start).map(|()| id)
         };
-        let (id, start) = self.workers.blocking(opening).await??;
-        self.devices.put(start)?;
-        Ok(id)
+        self.workers.blocking(opening).await?
     }
 }

@@ -8,6 +8,7 @@ use crate::error::AgentError;
 use crate::lane::{Lane, LaneListener};
 use crate::local_fat::LocalFat;
 use crate::metrics::Metrics;
+use crate::monitor::{Monitor, Retired};
 use crate::receipts::Signer;
 use crate::sync::{Shared, lock};
 use crate::workers::{Worker, Workers};
@@ -45,8 +46,10 @@ impl Slot {
 
 /// A device that was opened.
 pub struct Opened {
-    /// The device.
+    /// The device. Calls that may block go through `monitor`.
     pub device: Arc<dyn Device>,
+    /// Its threads and its watchdog.
+    pub monitor: Arc<Monitor>,
     /// Its queue.
     pub lane: Arc<Lane>,
     /// Its compactor.
@@ -55,6 +58,12 @@ pub struct Opened {
 }
 
 impl Opened {
+    /// The current space and state. Blocks briefly, even if the device hangs.
+    fn space(&self) -> Space {
+        self.monitor.query_space();
+        self.monitor.space()
+    }
+
     /// Tells the workers to end when what is queued is written, and gives them to be waited for.
     fn stop(&self) -> Vec<Worker> {
         self.compactor.stop();
@@ -70,6 +79,7 @@ pub struct Devices {
     links: Arc<Links>,
     turn: AtomicUsize,
     spaces: Shared<BTreeMap<DeviceId, Space>>,
+    retired: Shared<BTreeMap<DeviceId, Retired>>,
     parts: DeviceParts,
 }
 
@@ -163,6 +173,7 @@ impl Devices {
             links,
             turn: AtomicUsize::new(0),
             spaces: Shared::default(),
+            retired: Shared::default(),
             parts,
         };
         // Compactors ask about each other's devices: what is not linked yet counts as being there.
@@ -183,7 +194,7 @@ impl Devices {
         let link = opened.as_ref().map(Arc::downgrade);
         let slot = Slot::new(start.id, start.class, opened);
         if let Some(opened) = &slot.opened {
-            let space = opened.device.space();
+            let space = opened.space();
             self.update(&slot, Some(&space));
             lock(&self.spaces).insert(start.id, space);
         }
@@ -197,14 +208,23 @@ impl Devices {
 
     fn open(&self, device: Arc<dyn Device>) -> Result<Arc<Opened>, AgentError> {
         let parts = &self.parts;
+        let monitor = Monitor::new(Arc::clone(&device), parts.workers)?;
         let (lane, writer) = Lane::start(
             Arc::clone(&device),
+            Arc::clone(&monitor),
             Arc::clone(&parts.fat),
             Arc::clone(&parts.epoch),
             Arc::clone(&self.links) as Arc<dyn LaneListener>,
             Arc::clone(&parts.metrics),
             parts.workers,
         )?;
+        let watched = Arc::downgrade(&lane);
+        let abort = move || {
+            if let Some(lane) = watched.upgrade() {
+                lane.abort();
+            }
+        };
+        monitor.watch(abort).inspect_err(|_| lane.stop())?;
         let compactor = Arc::new(Compactor::new(
             Arc::clone(&device),
             Arc::clone(&lane),
@@ -220,7 +240,8 @@ impl Devices {
             device,
             lane,
             compactor,
-            workers: Shared::new(vec![keeping, writer]),
+            workers: Shared::new(vec![keeping.on_device(&monitor), writer.on_device(&monitor)]),
+            monitor,
         }))
     }
 
@@ -244,7 +265,26 @@ impl Devices {
         lock(&self.links.opened).remove(&id);
         lock(&self.spaces).remove(&id);
         self.parts.report.notify_one();
-        slot.opened.as_ref().map_or_else(Vec::new, |opened| opened.stop())
+        let Some(opened) = &slot.opened else {
+            return Vec::new();
+        };
+        lock(&self.retired).insert(id, opened.monitor.retired());
+        opened.stop()
+    }
+
+    /// Whether the device `id` is in service and has been declared hung.
+    pub(crate) fn is_hung(&self, id: DeviceId) -> bool {
+        self.get(id).is_ok_and(|opened| opened.monitor.is_hung())
+    }
+
+    /// Whether calls on the retired device `id` are still blocked. It must not be opened again before they have returned.
+    pub(crate) fn is_blocked(&self, id: DeviceId) -> bool {
+        lock(&self.retired).get(&id).is_some_and(Retired::is_blocked)
+    }
+
+    /// Whether the index can record new pieces of `opened`.
+    fn can_index(&self, opened: &Opened) -> bool {
+        opened.lane.index_failure().is_none() && !self.parts.fat.is_degraded()
     }
 
     /// Says no more of a device that was retired. Copies that lie there are still known, and lost.
@@ -278,7 +318,8 @@ impl Devices {
             })
     }
 
-    /// Devices of a class that take `bytes` more now, best first: fewest bytes waiting, then in turn.
+    /// Devices of a class that take `bytes` more now, best first: fewest bytes waiting, then in turn. A device with a
+    /// stalled write is returned only if there is no other.
     #[must_use]
     pub fn choose(&self, class: &str, bytes: u64, without: &[DeviceId]) -> Vec<DeviceId> {
         let mut fit: Vec<(u64, DeviceId)> = self
@@ -291,6 +332,12 @@ impl Devices {
                     .then(|| (opened.lane.queued_bytes(), slot.id))
             })
             .collect();
+        let is_prompt =
+            |(_, id): &(u64, DeviceId)| self.get(*id).is_ok_and(|opened| !opened.monitor.is_stalled());
+        let prompt: Vec<(u64, DeviceId)> = fit.iter().copied().filter(is_prompt).collect();
+        if !prompt.is_empty() {
+            fit = prompt;
+        }
         if !fit.is_empty() {
             let turn = self.turn.fetch_add(1, Ordering::Relaxed) % fit.len();
             fit.rotate_left(turn);
@@ -375,16 +422,20 @@ impl Devices {
             .free
             .saturating_sub(opened.lane.queued_bytes());
         slot.free.store(free, Ordering::Relaxed);
-        let usable = space.fault.is_none() && opened.lane.index_failure().is_none();
+        let usable = space.fault.is_none() && self.can_index(opened);
         slot.usable.store(usable, Ordering::Relaxed);
     }
 
     /// Looks at every device now.
     fn look(&self) -> BTreeMap<DeviceId, Space> {
         let slots = self.slots();
+        // The queries run in parallel, so that slow devices delay the caller only once.
+        for opened in slots.iter().filter_map(|slot| slot.opened.as_ref()) {
+            opened.monitor.query_space();
+        }
         let fresh: BTreeMap<DeviceId, Space> = slots
             .iter()
-            .filter_map(|slot| Some((slot.id, slot.opened.as_ref()?.device.space())))
+            .filter_map(|slot| Some((slot.id, slot.opened.as_ref()?.monitor.space())))
             .collect();
         for slot in slots.iter() {
             self.update(slot, fresh.get(&slot.id));
@@ -427,7 +478,7 @@ impl Devices {
                 let state = match &space.fault {
                     Some(Fault::Gone(_)) => DeviceState::Gone,
                     Some(_) => DeviceState::ReadOnly,
-                    None if opened.lane.index_failure().is_some() => DeviceState::ReadOnly,
+                    None if !self.can_index(opened) => DeviceState::ReadOnly,
                     None => DeviceState::Healthy,
                 };
                 let figures = self.figures(opened, space, fresh.values());
@@ -465,7 +516,7 @@ impl Devices {
     pub fn look_again(&self, id: DeviceId) {
         let Some(slot) = self.slot(id) else { return };
         let Some(opened) = &slot.opened else { return };
-        let space = opened.device.space();
+        let space = opened.space();
         self.update(&slot, Some(&space));
         lock(&self.spaces).insert(id, space);
     }

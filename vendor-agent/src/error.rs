@@ -26,6 +26,9 @@ pub enum AgentError {
         /// What the system said.
         source: std::io::Error,
     },
+    /// The file system of a device's directory hangs.
+    #[error("the file system of {0} does not respond; check the mount and its server")]
+    Unresponsive(PathBuf),
     /// Another process has the data directory.
     #[error("{0} is in use by another process")]
     Locked(PathBuf),

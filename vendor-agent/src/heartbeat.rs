@@ -405,7 +405,15 @@ impl Agent {
             }
             let erased = async {
                 self.erase(batch.clone()).await?;
-                self.remaining(batch.clone()).await
+                let mut wanted = batch.clone();
+                {
+                    let inner = lock(&self.outbox.inner);
+                    wanted.retain(|copy| inner.erase.get(copy) == Some(&true));
+                }
+                let mut remaining = self.remaining(batch.clone()).await?;
+                wanted.retain(|copy| !remaining.contains(copy));
+                remaining.extend(self.wipe(wanted).await?);
+                Ok::<_, AgentError>(remaining)
             };
             let remaining = match erased.await {
                 Ok(remaining) => remaining,

@@ -2,10 +2,11 @@
 //! group, enters it in the local FAT and tells them. What a record means to its sender is not known here.
 
 use crate::device::record::{PieceHeader, Record, RecordBody};
-use crate::device::{Device, DeviceError, Location, Purpose, Wait};
+use crate::device::{Device, DeviceError, Durable, Location, Purpose, Wait};
 use crate::error::AgentError;
 use crate::local_fat::{Applied, LocalFat};
 use crate::metrics::{Failure, Metrics};
+use crate::monitor::{Monitor, unresponsive};
 use crate::sync::{Shared, lock};
 use crate::workers::{Worker, Workers};
 use bytes::Bytes;
@@ -67,6 +68,8 @@ pub enum Job {
 #[derive(Default)]
 struct Queue {
     jobs: VecDeque<Job>,
+    /// The callers of the group that is being written. They are kept here so that [`Lane::abort`] can reach them.
+    writing: Option<Vec<Done>>,
     stopping: bool,
 }
 
@@ -83,6 +86,7 @@ pub trait LaneListener: Send + Sync + 'static {
 /// The queue in front of one device.
 pub struct Lane {
     device: Arc<dyn Device>,
+    monitor: Arc<Monitor>,
     fat: Arc<LocalFat>,
     epoch: Arc<AtomicU16>,
     queue: Shared<Queue>,
@@ -101,6 +105,7 @@ impl Lane {
     /// When the worker cannot be started.
     pub fn start(
         device: Arc<dyn Device>,
+        monitor: Arc<Monitor>,
         fat: Arc<LocalFat>,
         epoch: Arc<AtomicU16>,
         listener: Arc<dyn LaneListener>,
@@ -110,6 +115,7 @@ impl Lane {
         let name = format!("lane-{}", device.id().0);
         let lane = Arc::new(Self {
             device,
+            monitor,
             fat,
             epoch,
             queue: Shared::default(),
@@ -131,13 +137,7 @@ impl Lane {
         let mut queue = lock(&self.queue);
         if queue.stopping {
             drop(queue);
-            refuse(
-                job,
-                &DeviceError::Gone {
-                    device: self.device.id(),
-                    reason: "the agent stops".to_owned(),
-                },
-            );
+            refuse(job, &self.stopped());
             return;
         }
         self.queued_bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -152,7 +152,8 @@ impl Lane {
         self.queued_bytes.load(Ordering::Relaxed)
     }
 
-    /// Why the lane writes nothing any more, if the index failed under it.
+    /// Why the lane writes nothing any more, if the index failed under it. A full disk is no such failure: the index becomes
+    /// degraded and recovers.
     #[must_use]
     pub fn index_failure(&self) -> Option<String> {
         lock(&self.index_failure).clone()
@@ -164,15 +165,50 @@ impl Lane {
         self.wake.notify_one();
     }
 
+    /// Fails all waiting jobs, including those being written, because the device hangs. Their callers release their memory
+    /// and use other devices. If the blocked write completes later, the replay at the device's return finds its records.
+    pub fn abort(&self) {
+        let mut queue = lock(&self.queue);
+        queue.stopping = true;
+        let (jobs, writing) = (std::mem::take(&mut queue.jobs), queue.writing.take());
+        drop(queue);
+        let error = self.stopped();
+        for done in writing.into_iter().flatten() {
+            done.tell(Err(error.clone()));
+        }
+        for job in jobs {
+            self.queued_bytes
+                .fetch_sub(job_bytes(&job) as u64, Ordering::Relaxed);
+            refuse(job, &error);
+        }
+        self.wake.notify_one();
+        self.listener.failed(self.device.id());
+    }
+
+    fn stopped(&self) -> DeviceError {
+        let device = self.device.id();
+        if self.monitor.is_hung() {
+            return unresponsive(device);
+        }
+        DeviceError::Gone {
+            device,
+            reason: "the agent stops".to_owned(),
+        }
+    }
+
+    /// Why no group may be written now.
+    fn obstacle(&self) -> Option<DeviceError> {
+        let device = self.device.id();
+        match self.index_failure() {
+            Some(reason) => Some(DeviceError::Poisoned { device, reason }),
+            None => self.fat.is_backlogged().then_some(DeviceError::Full { device }),
+        }
+    }
+
     async fn run(&self) {
         while let Some(group) = self.next_group().await {
             let bytes: usize = group.iter().map(job_bytes).sum();
-            let failed = self.index_failure();
-            if let Some(reason) = failed {
-                let error = DeviceError::Poisoned {
-                    device: self.device.id(),
-                    reason,
-                };
+            if let Some(error) = self.obstacle() {
                 group.into_iter().for_each(|job| refuse(job, &error));
             } else {
                 self.write(group).await;
@@ -237,7 +273,22 @@ impl Lane {
                 }
             }
         }
-        match self.write_records(&records, meanings, purpose).await {
+        {
+            let mut queue = lock(&self.queue);
+            if self.monitor.is_hung() {
+                drop(queue);
+                return dones.into_iter().for_each(|done| done.tell(Err(self.stopped())));
+            }
+            queue.writing = Some(dones);
+        }
+        let durable = self.write_records(&records, purpose).await;
+        // After an abort the pieces may be stored on another device, and the index must keep pointing there.
+        let Some(dones) = lock(&self.queue).writing.take() else {
+            return;
+        };
+        let indexed = durable
+            .and_then(|durable| durable.map_or(Ok(Vec::new()), |durable| self.index(durable, meanings)));
+        match indexed {
             Ok(locations) => {
                 for (index, done) in dones.into_iter().enumerate() {
                     done.tell(Ok(locations.get(index).copied().unwrap_or_default()));
@@ -253,20 +304,24 @@ impl Lane {
         }
     }
 
+    /// Returns `None` if there are no records.
     async fn write_records(
         &self,
         records: &[Record],
-        meanings: Vec<Applied>,
         purpose: Purpose,
-    ) -> Result<Vec<Location>, DeviceError> {
+    ) -> Result<Option<Durable>, DeviceError> {
         if records.is_empty() {
-            return Ok(Vec::new());
+            return Ok(None);
         }
         let begun = Instant::now();
         self.pause().await;
-        let durable = self.device.put_batch(records, purpose)?;
+        let durable = self.monitor.write(|| self.device.put_batch(records, purpose))?;
         self.pause().await;
         self.metrics.group_written(records.len(), begun.elapsed());
+        Ok(Some(durable))
+    }
+
+    fn index(&self, durable: Durable, meanings: Vec<Applied>) -> Result<Vec<Location>, DeviceError> {
         let entered: Vec<(Location, Applied)> = durable.locations.iter().copied().zip(meanings).collect();
         match self.fat.apply(self.device.id(), &entered, durable.end) {
             Ok(dead) => {

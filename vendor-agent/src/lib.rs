@@ -26,6 +26,8 @@ mod leaving;
 pub mod local_fat;
 mod lost;
 mod metrics;
+mod monitor;
+mod mounts;
 pub mod network;
 mod offering;
 mod opening;

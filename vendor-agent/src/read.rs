@@ -172,17 +172,11 @@ impl Agent {
 
     /// Reads and verifies a window where it may wait for the medium.
     async fn read_window(self: &Arc<Self>, window: Window, wait: Wait) -> Result<Vec<Bytes>, WindowError> {
-        let permit = Arc::clone(&self.blocking_reads).acquire_owned().await;
-        let agent = Arc::clone(self);
-        let read = self.workers.blocking(move || {
-            let _permit = permit;
-            let opened = agent.devices.get(window.device)?;
-            read_frames(&*opened.device, &window, wait, &agent.read_buffers)
-        });
-        match read.await {
-            Ok(frames) => frames,
-            Err(_) => Err(WindowError::Stopped),
-        }
+        let monitor = Arc::clone(&self.devices.get(window.device)?.monitor);
+        let buffers = Arc::clone(&self.read_buffers);
+        monitor
+            .call(move |device| read_frames(device, &window, wait, &buffers))
+            .await
     }
 }
 
@@ -195,9 +189,6 @@ enum WindowError {
     /// A frame does not verify.
     #[error("a frame does not verify")]
     Damaged,
-    /// The process is stopping.
-    #[error("the process is stopping")]
-    Stopped,
 }
 
 impl Reading {
@@ -233,7 +224,6 @@ impl Reading {
                     self.ready.extend(parts);
                     return Ok(());
                 }
-                Err(WindowError::Stopped) => return Err(ChunkRefusal::NotReady),
                 Err(error) => {
                     // Compaction may have moved it, an erase order may have removed it.
                     self.entry = self.agent.here(self.copy).await?;
@@ -344,7 +334,7 @@ impl Agent {
                     Ok(_) => bytes += window.bytes() as u64,
                     Err(WindowError::Damaged) => return Err((row.device, false)),
                     // Of a device that is gone nothing is known.
-                    Err(WindowError::Stopped | WindowError::Device(DeviceError::Gone { .. })) => {
+                    Err(WindowError::Device(DeviceError::Gone { .. })) => {
                         return Ok(bytes);
                     }
                     Err(WindowError::Device(_)) => return Err((row.device, true)),

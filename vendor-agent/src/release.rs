@@ -68,6 +68,44 @@ impl Agent {
             .await?
     }
 
+    /// Overwrites the records of `copies`, which are erased, on devices that cannot punch holes. Returns the copies for which
+    /// that failed; no deletion receipt may be signed for them yet. The tombstones name the segments, so this also works after
+    /// a restart, and for a device that was offline at the deletion.
+    pub(crate) async fn wipe(&self, copies: Vec<CopyId>) -> Result<BTreeSet<CopyId>, AgentError> {
+        let mut failed = BTreeSet::new();
+        if copies.is_empty() {
+            return Ok(failed);
+        }
+        let fat = Arc::clone(&self.fat);
+        let by_segment = move || {
+            let mut segments: BTreeMap<(DeviceId, u64), BTreeSet<CopyId>> = BTreeMap::new();
+            for copy in copies {
+                let entry = fat.lookup(copy, Wait::ForMedium)?;
+                let tombstones = entry.iter().flat_map(|entry| &entry.erased);
+                for segment in tombstones.flat_map(|(_, row)| &row.killed) {
+                    segments.entry(*segment).or_default().insert(copy);
+                }
+            }
+            Ok::<_, AgentError>(segments)
+        };
+        for ((device, segment), copies) in self.workers.blocking(by_segment).await?? {
+            let Ok(opened) = self.devices.get(device) else {
+                // A device that was removed from the settings does not delay the receipt.
+                if self.devices.class_of(device).is_some() {
+                    failed.extend(copies);
+                }
+                continue;
+            };
+            let wiped = copies.clone();
+            let wiping = opened.monitor.call(move |device| device.wipe(segment, &wiped));
+            if let Err(error) = wiping.await {
+                tracing::debug!(%device, segment, %error, "cannot overwrite deleted records yet");
+                failed.extend(copies);
+            }
+        }
+        Ok(failed)
+    }
+
     /// Those of `copies` that have pieces here.
     async fn present(&self, copies: Vec<CopyId>) -> Result<Vec<CopyEntry>, AgentError> {
         let fat = Arc::clone(&self.fat);

@@ -10,6 +10,7 @@ use crate::device::data_dir::{DataDir, private_socket};
 use crate::error::AgentError;
 use crate::local_fat::{IndexHome, LocalFat};
 use crate::metrics::Metrics;
+use crate::mounts::Mounts;
 use crate::opening;
 use crate::workers::Workers;
 use std::io;
@@ -114,7 +115,7 @@ fn open(config: &Config) -> Result<(LocalFat, DataDir), AgentError> {
         .filter(|device| known.iter().any(|(_, path)| *path == device.path))
         .cloned()
         .collect();
-    for start in opening::open_devices(&config.name, &used, &mut data_dir)? {
+    for start in opening::open_devices(&config.name, &used, &mut data_dir, &Mounts::default())? {
         opening::replay(&fat, start, &metrics);
     }
     Ok((fat, data_dir))

@@ -2,8 +2,13 @@
 //! serves, tasks of the caller's runtime in a simulation, where time and order must be the runtime's.
 
 use crate::error::AgentError;
+use crate::monitor::Monitor;
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
+
+/// How often the thread of a device is checked while it is awaited.
+const JOIN_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// How the agent does work that may block.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -21,7 +26,8 @@ pub enum Workers {
 
 /// Work that goes on until it is told to end.
 pub(crate) enum Worker {
-    Thread(String, JoinHandle<()>),
+    /// With the monitor of the device that it works on, if any.
+    Thread(String, JoinHandle<()>, Option<Arc<Monitor>>),
     Task(String, tokio::task::JoinHandle<()>),
 }
 
@@ -50,7 +56,7 @@ impl Workers {
             .name(name.clone())
             .spawn(move || runtime.block_on(work))
             .map_err(failed(&name))?;
-        Ok(Worker::Thread(name, thread))
+        Ok(Worker::Thread(name, thread, None))
     }
 
     /// Does `work` where it may block.
@@ -76,10 +82,24 @@ impl Workers {
 }
 
 impl Worker {
+    /// Makes [`Worker::join`] abandon the thread if the device of `monitor` hangs.
+    pub(crate) fn on_device(self, monitor: &Arc<Monitor>) -> Self {
+        match self {
+            Self::Thread(name, thread, _) => Self::Thread(name, thread, Some(Arc::clone(monitor))),
+            task @ Self::Task(..) => task,
+        }
+    }
+
     /// Waits for a thread to end. Blocks. A task ends by itself: whoever may not wait for it goes on.
     pub(crate) fn join(self) {
         match self {
-            Self::Thread(name, thread) => {
+            Self::Thread(name, thread, monitor) => {
+                while let Some(monitor) = monitor.as_ref().filter(|_| !thread.is_finished()) {
+                    if monitor.is_hung() {
+                        return;
+                    }
+                    std::thread::sleep(JOIN_POLL_INTERVAL);
+                }
                 if thread.join().is_err() {
                     tracing::error!(name, "a worker's thread panicked");
                 }

@@ -201,9 +201,7 @@ impl Services {
         let agents = self.agents.set(Vec::new());
         let closing = tokio::task::spawn_blocking(move || {
             for agent in agents.iter() {
-                if let Err(error) = agent.close() {
-                    tracing::warn!(%error, "an agent's index was not flushed; its next start replays more");
-                }
+                agent.close();
             }
         });
         if let Err(error) = closing.await {

@@ -250,14 +250,18 @@ impl DataDir {
         Ok(())
     }
 
-    /// The id of the device at `path`: what its marker says (a directory may have been moved), else the one
+    /// The id of the device at `path`: what its `marker` says (a directory may have been moved), else the one
     /// it had there before, else the next. The second value says whether it is new.
     ///
     /// # Errors
-    /// When the marker cannot be read.
-    pub fn device_id(&mut self, path: &Path) -> Result<(DeviceId, bool), AgentError> {
+    /// When the marker's id is out of bounds.
+    pub fn device_id(
+        &mut self,
+        path: &Path,
+        marker: Option<&DeviceMarker>,
+    ) -> Result<(DeviceId, bool), AgentError> {
         let vendor_key = hex_of(self.key.verifying_key().as_bytes());
-        if let Some(marker) = read_json::<DeviceMarker>(&path.join(DEVICE_MARKER))?
+        if let Some(marker) = marker
             && marker.vendor_key == vendor_key
         {
             let index = marker.device.0 as usize;
@@ -273,12 +277,18 @@ impl DataDir {
             path.clone_into(&mut self.devices[index]);
             return Ok((marker.device, false));
         }
-        if let Some(index) = self.devices.iter().position(|known| known == path) {
-            return Ok((DeviceId(u32::try_from(index).unwrap_or(u32::MAX)), false));
+        if let Some(id) = self.known_device(path) {
+            return Ok((id, false));
         }
         let index = self.devices.len();
         self.devices.push(path.to_owned());
         Ok((DeviceId(u32::try_from(index).unwrap_or(u32::MAX)), true))
+    }
+
+    /// The id of the device that was last seen at `path`.
+    pub(crate) fn known_device(&self, path: &Path) -> Option<DeviceId> {
+        let mut known = (0..).map(DeviceId).zip(&self.devices);
+        known.find(|(_, known)| *known == path).map(|(id, _)| id)
     }
 
     /// Writes the list of devices: called after new ones were made, so that one whose making failed is tried
@@ -287,7 +297,12 @@ impl DataDir {
     /// # Errors
     /// When it cannot be written.
     pub fn save_devices(&self) -> Result<(), AgentError> {
-        write_json(&self.path.join(DEVICES), &self.devices)
+        let path = self.path.join(DEVICES);
+        // An ordinary start writes nothing, so that it succeeds on a full disk.
+        if read_json::<Vec<PathBuf>>(&path)?.as_ref() == Some(&self.devices) {
+            return Ok(());
+        }
+        write_json(&path, &self.devices)
     }
 
     /// Devices whose copies were reported lost and have not been reported found since.
@@ -386,6 +401,11 @@ pub(crate) fn make_device(path: &Path, marker: &DeviceMarker) -> Result<(), Agen
             path.parent().map_or(Ok(()), sync_directory)
         }
     }
+}
+
+/// Reads the marker of the device at `path`, if it has one.
+pub(crate) fn read_marker(path: &Path) -> Result<Option<DeviceMarker>, AgentError> {
+    read_json(&path.join(DEVICE_MARKER))
 }
 
 /// Checks that a device's directory is there and this vendor's.

@@ -80,7 +80,5 @@ pub(crate) fn sync_directory(path: &Path) -> Result<(), AgentError> {
     } else {
         path
     };
-    File::open(path)
-        .and_then(|directory| directory.sync_all())
-        .map_err(AgentError::file("sync", path))
+    super::file_system::sync_entries(path).map_err(AgentError::file("sync", path))
 }

@@ -41,8 +41,9 @@ impl From<SigningKey> for Identity {
     }
 }
 
+/// The content of the file.
 #[derive(PartialEq, Serialize, Deserialize)]
-struct KeyCopy {
+pub(crate) struct KeyCopy {
     format: u32,
     /// What the vendor was called: somebody else's disk makes nobody that vendor by mistake.
     name: String,
@@ -57,23 +58,32 @@ impl Drop for KeyCopy {
     }
 }
 
-/// Sees to it that the device at `path`, which is the vendor's, has a copy of its key.
-///
-/// # Errors
-/// When the data directory cannot be read, or the device not written.
-pub(crate) fn keep(path: &Path, name: &str, data_dir: &DataDir) -> Result<(), AgentError> {
-    let copy = KeyCopy {
-        format: FORMAT,
-        name: name.to_owned(),
-        key: hex_of(data_dir.key().as_bytes()),
-        credentials: data_dir.credentials()?.as_ref().map(CredentialsFile::from),
-    };
-    let path = path.join(KEY_COPY);
-    // One that cannot be read is as good as none.
-    if read_json::<KeyCopy>(&path).ok().flatten().as_ref() == Some(&copy) {
-        return Ok(());
+impl KeyCopy {
+    /// The copy for the devices of the vendor called `name`.
+    ///
+    /// # Errors
+    /// When the data directory cannot be read.
+    pub(crate) fn of(name: &str, data_dir: &DataDir) -> Result<Self, AgentError> {
+        Ok(Self {
+            format: FORMAT,
+            name: name.to_owned(),
+            key: hex_of(data_dir.key().as_bytes()),
+            credentials: data_dir.credentials()?.as_ref().map(CredentialsFile::from),
+        })
     }
-    write_json(&path, &copy)
+
+    /// Ensures that the device at `path`, which is the vendor's, has this copy.
+    ///
+    /// # Errors
+    /// When the device cannot be written.
+    pub(crate) fn keep(&self, path: &Path) -> Result<(), AgentError> {
+        let path = path.join(KEY_COPY);
+        // One that cannot be read is as good as none.
+        if read_json::<Self>(&path).ok().flatten().as_ref() == Some(self) {
+            return Ok(());
+        }
+        write_json(&path, self)
+    }
 }
 
 /// Whether any of `paths` has a device of another vendor than the one with `key`. What cannot be read is not.

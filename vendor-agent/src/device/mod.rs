@@ -12,6 +12,7 @@ pub(crate) mod credentials;
 pub(crate) mod data_dir;
 mod direct;
 pub mod directory;
+mod file_system;
 pub(crate) mod files;
 mod keep_free;
 pub(crate) mod key_copy;
@@ -27,9 +28,10 @@ use bytes::{Bytes, BytesMut};
 pub use keep_free::{KeepFree, OwnerSpace};
 use record::Record;
 use scan::{ScanSummary, Scanned};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::io::IoSliceMut;
-use ullage_model::ids::DeviceId;
+use ullage_model::ids::{CopyId, DeviceId};
 
 /// Where a record lies on its device.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -87,7 +89,7 @@ pub struct SegmentInfo {
 }
 
 /// A device's room and health as the device itself sees it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Space {
     /// Bound on what its segments may occupy, in bytes.
     pub capacity: u64,
@@ -219,6 +221,15 @@ pub trait Device: Send + Sync + 'static {
     /// # Errors
     /// When the medium refuses.
     fn release(&self, locations: &[Location]) -> Result<u64, DeviceError>;
+
+    /// Durably overwrites the dead records of `copies` in `segment`, if the medium is one on which [`Device::release`] cannot
+    /// remove their bytes. Idempotent.
+    ///
+    /// # Errors
+    /// When the medium fails or accepts no writes.
+    fn wipe(&self, _segment: u64, _copies: &BTreeSet<CopyId>) -> Result<(), DeviceError> {
+        Ok(())
+    }
 
     /// Reads all records from `from` on (from the beginning if `None`), in order.
     ///

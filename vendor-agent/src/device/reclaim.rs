@@ -3,17 +3,15 @@
 //! ext4, XFS and tmpfs free every block that is punched out of a file. Btrfs frees an extent only when no file refers to
 //! any part of it, although `st_blocks` falls at once. A punched record keeps its first block, so on Btrfs punching frees
 //! nothing and would hide the garbage from the compactor. There a segment counts with its whole length, and its garbage
-//! is freed when the compactor rewrites it.
+//! is freed when the compactor rewrites it. The same applies to a file system that cannot punch holes.
 
+use super::file_system::FileSystem;
 use rustix::fs::FallocateFlags;
 use std::fs::{File, Metadata};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
 use ullage_model::limits::BLOCK_BYTES;
 
-/// `BTRFS_SUPER_MAGIC` of statfs(2).
-const BTRFS_MAGIC: u32 = 0x9123_683e;
 /// Size of the extents that are preallocated on Btrfs. Truncating a segment frees only whole extents, so less than this
 /// stays allocated behind its end.
 const EXTENT_BYTES: u64 = 1024 * 1024;
@@ -28,15 +26,13 @@ pub(super) enum Reclaim {
 }
 
 impl Reclaim {
-    /// Returns the method that works on the file system of `directory`.
-    pub(super) fn of(directory: &Path) -> io::Result<Self> {
-        // The field is signed, and its width depends on the architecture.
-        let magic = i128::from(rustix::fs::statfs(directory)?.f_type) & i128::from(u32::MAX);
-        Ok(if magic == i128::from(BTRFS_MAGIC) {
-            Self::RewriteSegments
-        } else {
+    /// Returns the method that works on `file_system`.
+    pub(super) fn of(file_system: FileSystem) -> Self {
+        if file_system.punches && !file_system.is_btrfs() {
             Self::PunchHoles
-        })
+        } else {
+            Self::RewriteSegments
+        }
     }
 
     /// Allocates the first `bytes` of the empty `file`.

@@ -12,7 +12,7 @@ use rustix::io::ReadWriteFlags;
 use std::fs::File;
 use std::io::{self, IoSlice, IoSliceMut};
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 use ullage_model::ids::DeviceId;
@@ -41,7 +41,7 @@ pub(super) fn parse_name(name: &str) -> Option<u64> {
     u64::from_str_radix(stem, 16).ok()
 }
 
-/// Makes the file of a segment with its bytes allocated, durably but for its directory entry.
+/// Makes the file of a segment with `bytes` allocated, which may be 0, durably but for its directory entry.
 ///
 /// Its blocks are fresh. Writing over old ones would be synced sooner, but emptied segments are full of holes, and to
 /// fill a new one ahead writes everything twice.
@@ -114,40 +114,6 @@ pub(super) fn punch(file: &File, offset: u64, bytes: u64) -> io::Result<u64> {
         end - start,
     )?;
     Ok(end - start)
-}
-
-/// Whether the file system under `directory` punches holes: tried on a scratch file.
-pub(super) fn can_punch(directory: &Path) -> io::Result<bool> {
-    let path: PathBuf = directory.join("punch.tmp");
-    let file = File::options()
-        .read(true)
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .open(&path)?;
-    let tried = file.write_all_at(&vec![1; 64 * 1024], 0).and_then(|()| {
-        rustix::fs::fallocate(
-            &file,
-            FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE,
-            4096,
-            16 * 1024,
-        )
-        .map_err(io::Error::from)
-    });
-    drop(file);
-    std::fs::remove_file(&path)?;
-    match tried {
-        Ok(()) => Ok(true),
-        Err(error)
-            if matches!(
-                rustix::io::Errno::from_io_error(&error),
-                Some(rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::NOSYS)
-            ) =>
-        {
-            Ok(false)
-        }
-        Err(error) => Err(error),
-    }
 }
 
 /// A segment file open for writing.

@@ -99,8 +99,8 @@ impl LocalFat {
         batch.put(device_key(b'm', device), encode(&PositionRow::from(end)));
         // Held until the batch is written: who sees these rows finds the pieces they count.
         let mut shown = lock(&self.segments);
-        shown.extend(segments);
         self.rows.write(batch)?;
+        shown.extend(segments);
         drop(shown);
         // After the rows: who reads how often pieces have come finds them all.
         let mut arrivals = lock(&self.unsettled);

@@ -6,6 +6,7 @@
 //! complete, and a start replays the segments from there.
 
 mod apply;
+mod disk;
 #[cfg(test)]
 mod golden;
 pub mod rows;
@@ -19,6 +20,7 @@ use crate::device::scan::ScanSummary;
 use crate::device::{Device, Position, Wait};
 use crate::error::AgentError;
 use crate::sync::{Shared, lock};
+use disk::Disk;
 use rocksdb::{Cache, WriteBufferManager};
 use rows::{
     ClosedRow, ErasedRow, PieceRow, PositionRow, SegmentRow, copy_prefix, device_key, lease_key,
@@ -419,12 +421,31 @@ impl LocalFat {
         self.rows.write(batch)
     }
 
-    /// Writes everything to the index's files, so that a start has little to replay.
+    /// Writes everything to the index's files, so that a start has little to replay. If that fails, the index becomes degraded.
+    pub fn flush(&self) {
+        self.rows.flush();
+    }
+
+    /// Whether the index's files cannot be written, so that changes are kept in memory. No new pieces should be stored then.
+    #[must_use]
+    pub fn is_degraded(&self) -> bool {
+        self.rows.disk().is_some_and(Disk::is_degraded)
+    }
+
+    /// Whether a degraded index holds so many changes in memory that no more records may be written.
+    #[must_use]
+    pub fn is_backlogged(&self) -> bool {
+        self.rows.disk().is_some_and(Disk::is_backlogged)
+    }
+
+    /// Tries to write a degraded index to its files.
     ///
     /// # Errors
-    /// When the index fails.
-    pub fn flush(&self) -> Result<(), AgentError> {
-        self.rows.flush()
+    /// When they still cannot be written.
+    pub fn recover(&self) -> Result<(), AgentError> {
+        let _turn = lock(&self.turn);
+        let degraded = self.rows.disk().filter(|disk| disk.is_degraded());
+        degraded.map_or(Ok(()), Disk::recover)
     }
 }
 

@@ -1,12 +1,13 @@
 //! Where the index's rows lie: an ordered map from keys to rows, on disk in a RocksDB or, for simulations, in
 //! memory. What the rows mean is not known here.
 
+use super::disk::{Changes, Disk};
 use super::{IndexMemory, LookupError};
 use crate::device::Wait;
 use crate::error::AgentError;
 use crate::local_fat::rows::COPY_PREFIX;
 use crate::sync::{Shared, lock};
-use rocksdb::{BlockBasedOptions, DB, Options, ReadOptions, ReadTier, SliceTransform, WriteBatch};
+use rocksdb::{BlockBasedOptions, Options, ReadOptions, ReadTier, SliceTransform};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::path::Path;
@@ -46,7 +47,7 @@ impl MemoryIndex {
 
 /// Changes that are made together or not at all: rows, or `None` where one goes.
 #[derive(Default)]
-pub(super) struct Batch(BTreeMap<Vec<u8>, Option<Vec<u8>>>);
+pub(super) struct Batch(Changes);
 
 impl Batch {
     pub(super) fn put(&mut self, key: impl AsRef<[u8]>, row: impl Into<Vec<u8>>) {
@@ -79,7 +80,7 @@ pub(super) enum Walk {
 
 /// The rows.
 pub(super) enum Store {
-    Rocks(DB),
+    Rocks(Box<Disk>),
     Memory(MemoryIndex),
 }
 
@@ -87,21 +88,20 @@ impl Store {
     /// Opens the RocksDB at `path`, or begins a new one; a corrupt one is thrown away, because the segments
     /// rebuild it.
     pub(super) fn on_disk(path: &Path, memory: &IndexMemory) -> Result<Self, AgentError> {
-        let options = options(memory);
-        match DB::open(&options, path) {
-            Ok(db) => Ok(Self::Rocks(db)),
-            Err(error) if error.kind() == rocksdb::ErrorKind::Corruption => {
-                tracing::warn!(path = %path.display(), %error, "index of the local FAT is damaged; rebuilding it");
-                std::fs::remove_dir_all(path).map_err(AgentError::file("remove", path))?;
-                Ok(Self::Rocks(DB::open(&options, path)?))
-            }
-            Err(error) => Err(error.into()),
+        Ok(Self::Rocks(Box::new(Disk::open(path, options(memory))?)))
+    }
+
+    /// The RocksDB, unless the rows are in memory.
+    pub(super) fn disk(&self) -> Option<&Disk> {
+        match self {
+            Self::Rocks(disk) => Some(disk),
+            Self::Memory(_) => None,
         }
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, AgentError> {
         match self {
-            Self::Rocks(db) => Ok(db.get(key)?),
+            Self::Rocks(disk) => disk.get(key),
             Self::Memory(memory) => Ok(lock(&memory.0).live.get(key).cloned()),
         }
     }
@@ -118,16 +118,11 @@ impl Store {
             Walk::Copy(_) => from.get(..COPY_PREFIX).unwrap_or(from),
         };
         match self {
-            Self::Rocks(db) => {
-                let mut iterator = db.raw_iterator_opt(read_options(walk));
-                iterator.seek(from);
-                while let Some((key, row)) = iterator.item() {
-                    if !key.starts_with(prefix) || !each(key, row)? {
-                        break;
-                    }
-                    iterator.next();
-                }
-                Ok(iterator.status()?)
+            Self::Rocks(disk) => {
+                let may_wait = walk != Walk::Copy(Wait::Never);
+                disk.walk(from, read_options(walk), may_wait, |key, row| {
+                    Ok(key.starts_with(prefix) && each(key, row)?)
+                })
             }
             Self::Memory(memory) => {
                 let rows = lock(&memory.0);
@@ -144,16 +139,7 @@ impl Store {
     /// Makes all changes of a batch. They survive a crash of the machine from the next flush on.
     pub(super) fn write(&self, batch: Batch) -> Result<(), AgentError> {
         match self {
-            Self::Rocks(db) => {
-                let mut changes = WriteBatch::default();
-                for (key, row) in batch.0 {
-                    match row {
-                        Some(row) => changes.put(key, row),
-                        None => changes.delete(key),
-                    }
-                }
-                Ok(db.write_without_wal(changes)?)
-            }
+            Self::Rocks(disk) => disk.write(batch.0),
             Self::Memory(memory) => {
                 let mut rows = lock(&memory.0);
                 for (key, row) in batch.0 {
@@ -167,13 +153,12 @@ impl Store {
         }
     }
 
-    pub(super) fn flush(&self) -> Result<(), AgentError> {
+    pub(super) fn flush(&self) {
         match self {
-            Self::Rocks(db) => Ok(db.flush()?),
+            Self::Rocks(disk) => disk.flush(),
             Self::Memory(memory) => {
                 let mut rows = lock(&memory.0);
                 rows.flushed = rows.live.clone();
-                Ok(())
             }
         }
     }
@@ -271,7 +256,7 @@ mod tests {
             store.write(batch).unwrap();
         };
         put(b"a");
-        store.flush().unwrap();
+        store.flush();
         put(b"b");
         memory.crash();
         assert_eq!(keys(&store, b"", Walk::Ordered), [b"a"]);

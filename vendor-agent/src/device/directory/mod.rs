@@ -6,6 +6,7 @@
 //! | file | what |
 //! |---|---|
 //! | `ullage-device` | marker: format, device id, public key of the vendor it belongs to; made once, synced |
+//! | `ullage-reserve` | zeros; becomes a segment for tombstones when the file system is full |
 //! | `segments/<16 hex digits>.seg` | segment with that id, a sequence of [`super::record`]s |
 //! | `segments/*.tmp` | not yet a segment: its room is taken, the one before it is not complete; removed at start |
 //!
@@ -13,15 +14,19 @@
 //! synced and cut to its last record — when the next record does not fit, and at every start. Only then does
 //! its successor get its name: whatever the instant of a power cut, all segments but the newest are complete.
 //! Ids only grow.
-//! A file system that cannot punch holes is refused.
+//! Without `fallocate` the segment grows as it is written.
 
+mod fault;
+mod reserve;
 mod roll;
+mod wipe;
 
 use super::direct::Staging;
+use super::file_system::{FileSystem, is_out_of_space, sync_entries};
 use super::keep_free::{KeepFree, OwnerGuard};
 use super::pace::Pace;
 use super::reclaim::Reclaim;
-use super::record::{HEADER_BYTES, Record, is_aligned, place};
+use super::record::{HEADER_BYTES, Record, RecordBody, is_aligned, place};
 use super::scan::{Payloads, ScanSummary, Scanned, walk};
 use super::segment::{self, Batch, FileSource};
 use super::{Device, DeviceError, Durable, Fault, Location, Position, Purpose, SegmentInfo, Space, Wait};
@@ -32,14 +37,14 @@ use crate::sync::{Shared, lock};
 use bytes::Bytes;
 use roll::Active;
 use rustix::io::{Errno, ReadWriteFlags};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::File;
 use std::io::{self, IoSliceMut};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use ullage_model::ids::DeviceId;
+use ullage_model::ids::{CopyId, DeviceId};
 use ullage_model::limits::SEGMENT_BYTES;
 
 /// Open files kept for reading, per device.
@@ -85,6 +90,7 @@ pub struct DirectoryDevice {
     options: DirectoryOptions,
     segments_path: PathBuf,
     marker_inode: (u64, u64),
+    file_system: FileSystem,
     reclaim: Reclaim,
     owner: OwnerGuard,
     /// What its file system held at the last look, in bytes.
@@ -111,7 +117,7 @@ impl DirectoryDevice {
     /// Opens the device, or makes it if it is new.
     ///
     /// # Errors
-    /// When it is not there, belongs to somebody else, or its file system does not punch holes. Nothing is
+    /// When it is not there, belongs to somebody else, or has no `capacity` on a file system without a size. Nothing is
     /// written to a directory that is not the vendor's.
     pub fn open(options: DirectoryOptions) -> Result<Self, AgentError> {
         let path = &options.path;
@@ -131,11 +137,22 @@ impl DirectoryDevice {
         let id = options.marker.device;
         let size = rustix::fs::statvfs(&segments_path)
             .map_err(|error| AgentError::file("look at the file system of", &segments_path)(error.into()))?;
-        let reclaim = Reclaim::of(&segments_path)
-            .map_err(AgentError::file("identify the file system of", &segments_path))?;
+        if size.f_blocks == 0 && options.capacity == 0 {
+            return Err(DeviceError::Unusable {
+                path: path.display().to_string(),
+                reason: "its file system reports no size; set `capacity` for this device".to_owned(),
+            }
+            .into());
+        }
+        let file_system = FileSystem::of(&segments_path)
+            .map_err(AgentError::file("test the file system of", &segments_path))?;
+        if !file_system.punches {
+            tracing::info!(device = %id, path = %path.display(), "the file system cannot punch holes; compaction alone reclaims space");
+        }
         let device = Self {
             id,
-            reclaim,
+            file_system,
+            reclaim: Reclaim::of(file_system),
             measured: AtomicU64::new(size.f_blocks * size.f_frsize),
             owner: OwnerGuard::new(options.keep_free, found.dev()),
             marker_inode: (found.dev(), found.ino()),
@@ -149,21 +166,6 @@ impl DirectoryDevice {
             options,
         };
         device.load()?;
-        let punches = segment::can_punch(&device.segments_path)
-            .or_else(|error| match Errno::from_io_error(&error) {
-                // A full file system has been accepted before it was full.
-                Some(Errno::NOSPC | Errno::DQUOT) => Ok(true),
-                _ => Err(error),
-            })
-            .map_err(AgentError::file("punch a hole in", &device.segments_path))?;
-        if !punches {
-            return Err(DeviceError::Unusable {
-                path: device.options.path.display().to_string(),
-                reason: "its file system cannot punch holes (fallocate FALLOC_FL_PUNCH_HOLE); use ext4, XFS, btrfs or tmpfs"
-                    .to_owned(),
-            }
-            .into());
-        }
         Ok(device)
     }
 
@@ -210,60 +212,6 @@ impl DirectoryDevice {
         Ok(self.reclaim.allocated(&file.metadata()?))
     }
 
-    fn io_fault(&self, action: &str, error: &io::Error) -> DeviceError {
-        let mut fault = lock(&self.fault);
-        let reason = format!("cannot {action}: {error}");
-        let gone = error.kind() == io::ErrorKind::NotFound || !self.is_in_place();
-        match &*fault {
-            Some(Fault::Poisoned(_) | Fault::Gone(_)) => {}
-            _ if gone => *fault = Some(Fault::Gone(reason.clone())),
-            _ => *fault = Some(Fault::Poisoned(reason.clone())),
-        }
-        tracing::error!(device = %self.id, path = %self.options.path.display(), reason, "device failed");
-        if gone {
-            DeviceError::Gone {
-                device: self.id,
-                reason,
-            }
-        } else {
-            DeviceError::Poisoned {
-                device: self.id,
-                reason,
-            }
-        }
-    }
-
-    fn is_in_place(&self) -> bool {
-        std::fs::metadata(self.options.path.join(data_dir::DEVICE_MARKER))
-            .is_ok_and(|found| (found.dev(), found.ino()) == self.marker_inode)
-            && self.segments_path.is_dir()
-    }
-
-    fn check_writable(&self, purpose: Purpose) -> Result<(), DeviceError> {
-        match &*lock(&self.fault) {
-            None => Ok(()),
-            Some(Fault::Full) if purpose == Purpose::Upkeep => Ok(()),
-            Some(Fault::Full) => Err(DeviceError::Full { device: self.id }),
-            Some(Fault::Poisoned(reason)) => Err(DeviceError::Poisoned {
-                device: self.id,
-                reason: reason.clone(),
-            }),
-            Some(Fault::Gone(reason)) => Err(DeviceError::Gone {
-                device: self.id,
-                reason: reason.clone(),
-            }),
-        }
-    }
-
-    fn set_full(&self) -> DeviceError {
-        let mut fault = lock(&self.fault);
-        if fault.is_none() {
-            *fault = Some(Fault::Full);
-            tracing::warn!(device = %self.id, path = %self.options.path.display(), "device is full");
-        }
-        DeviceError::Full { device: self.id }
-    }
-
     fn remember(&self, segment: u64, file: &Arc<File>) {
         let mut files = lock(&self.files);
         if files.len() >= OPEN_FILES_MAX {
@@ -288,11 +236,7 @@ impl DirectoryDevice {
             .open(&path)
             .map_err(|error| {
                 if self.is_in_place() {
-                    DeviceError::Read {
-                        device: self.id,
-                        segment,
-                        reason: error.to_string(),
-                    }
+                    self.read_fault(segment, &error)
                 } else {
                     DeviceError::Gone {
                         device: self.id,
@@ -306,16 +250,18 @@ impl DirectoryDevice {
     }
 
     fn flush(&self, active: &mut Active, batch: Batch) -> Result<(), DeviceError> {
+        let grows = !self.file_system.preallocates;
         match batch.write(&mut active.to, &mut lock(&self.staging)) {
             Ok(()) => {}
-            Err(error) if matches!(Errno::from_io_error(&error), Some(Errno::NOSPC | Errno::DQUOT)) => {
-                return Err(self.set_full());
-            }
-            Err(error) => return Err(self.io_fault("write a segment file", &error)),
+            Err(error) if grows && is_out_of_space(&error) => return Err(self.discard_batch(active)),
+            Err(error) => return Err(self.write_fault("write a segment file", &error)),
         }
         // Never retried: after a failed sync the kernel may have dropped the pages and report success.
-        rustix::fs::fdatasync(&active.to.file)
-            .map_err(|error| self.io_fault("sync a segment file", &error.into()))
+        match active.to.file.sync_data() {
+            Ok(()) => Ok(()),
+            Err(error) if grows && is_out_of_space(&error) => Err(self.discard_batch(active)),
+            Err(error) => Err(self.io_fault("sync a segment file", &error)),
+        }
     }
 
     fn write_batch(
@@ -331,10 +277,11 @@ impl DirectoryDevice {
             let payload = record.payload();
             let payload_bytes: usize = payload.iter().map(Bytes::len).sum();
             let record_bytes = (HEADER_BYTES + payload_bytes) as u64;
-            let tail = if purpose == Purpose::Store {
-                self.reserved_tail()
-            } else {
-                0
+            let tail = match (purpose, &record.body) {
+                (Purpose::Store, _) => self.reserved_tail(),
+                // Compaction must not use up the space for tombstones.
+                (Purpose::Upkeep, RecordBody::Piece(..)) => self.reserved_tail() / 2,
+                (Purpose::Upkeep, _) => 0,
             };
             let fits = slot
                 .as_ref()
@@ -367,6 +314,9 @@ impl DirectoryDevice {
             self.flush(active, batch)?;
         }
         active.at = at;
+        if !self.file_system.preallocates {
+            lock(&self.table).allocated.insert(active.segment, at);
+        }
         Ok(Durable {
             locations,
             end: Position {
@@ -406,7 +356,15 @@ impl Device for DirectoryDevice {
     fn put_batch(&self, records: &[Record], purpose: Purpose) -> Result<Durable, DeviceError> {
         self.check_writable(purpose)?;
         let mut slot = lock(&self.active);
-        self.write_batch(&mut slot, records, purpose)
+        let written = self.write_batch(&mut slot, records, purpose);
+        let is_piece = |record: &Record| matches!(record.body, RecordBody::Piece(..));
+        let needs_reserve = matches!(written, Err(DeviceError::Full { .. })) && !records.iter().any(is_piece);
+        if needs_reserve && let Some(reserve) = self.take_reserve()? {
+            let at = slot.as_ref().map_or(0, |active| active.at);
+            self.roll(&mut slot, None, at, reserve)?;
+            return self.write_batch(&mut slot, records, purpose);
+        }
+        written
     }
 
     fn read_into(
@@ -416,7 +374,8 @@ impl Device for DirectoryDevice {
         into: &mut [IoSliceMut<'_>],
         wait: Wait,
     ) -> Result<(), DeviceError> {
-        if wait == Wait::Never && !lock(&self.files).contains_key(&segment) {
+        if wait == Wait::Never && (self.file_system.is_remote() || !lock(&self.files).contains_key(&segment))
+        {
             return Err(DeviceError::WouldWait { device: self.id });
         }
         let file = self.file(segment)?;
@@ -425,24 +384,15 @@ impl Device for DirectoryDevice {
             Wait::Never => ReadWriteFlags::NOWAIT,
             Wait::BypassCache => {
                 let path = self.segments_path.join(segment::file_name(segment));
-                return super::uncached::read(&path, &file, offset, into).map_err(|error| {
-                    DeviceError::Read {
-                        device: self.id,
-                        segment,
-                        reason: error.to_string(),
-                    }
-                });
+                return super::uncached::read(&path, &file, offset, into)
+                    .map_err(|error| self.read_fault(segment, &error));
             }
         };
         segment::read(&file, offset, into, flags).map_err(|error| match (wait, error) {
             (Wait::Never, Errno::AGAIN | Errno::OPNOTSUPP | Errno::IO) => {
                 DeviceError::WouldWait { device: self.id }
             }
-            _ => DeviceError::Read {
-                device: self.id,
-                segment,
-                reason: error.to_string(),
-            },
+            _ => self.read_fault(segment, &error.into()),
         })
     }
 
@@ -473,6 +423,13 @@ impl Device for DirectoryDevice {
             released += bytes;
         }
         Ok(released)
+    }
+
+    fn wipe(&self, segment: u64, copies: &BTreeSet<CopyId>) -> Result<(), DeviceError> {
+        if self.file_system.punches || !self.has_segment(segment) {
+            return Ok(());
+        }
+        self.overwrite(segment, copies)
     }
 
     fn scan(
@@ -508,6 +465,8 @@ impl Device for DirectoryDevice {
             }
             summary.add(found);
         }
+        // After sealing, which may have freed the only space that a full file system has.
+        self.replenish_reserve();
         Ok(summary)
     }
 
@@ -522,9 +481,7 @@ impl Device for DirectoryDevice {
     fn remove_segment(&self, segment: u64) -> Result<(), DeviceError> {
         let path = self.segments_path.join(segment::file_name(segment));
         lock(&self.files).remove(&segment);
-        let removed = std::fs::remove_file(&path)
-            .and_then(|()| File::open(&self.segments_path))
-            .and_then(|directory| directory.sync_all());
+        let removed = std::fs::remove_file(&path).and_then(|()| sync_entries(&self.segments_path));
         removed.map_err(|error| self.io_fault("remove a segment file", &error))?;
         lock(&self.table).allocated.remove(&segment);
         Ok(())
@@ -551,6 +508,8 @@ impl Device for DirectoryDevice {
         let allocated = lock(&self.table).allocated.values().sum();
         let mut fault = lock(&self.fault);
         let free = match rustix::fs::statvfs(&self.segments_path) {
+            // ramfs and some FUSE file systems report no size: only `capacity` limits the device.
+            Ok(found) if found.f_blocks == 0 => self.capacity().saturating_sub(allocated),
             Ok(found) => {
                 let size = found.f_blocks * found.f_frsize;
                 self.measured.store(size, Ordering::Relaxed);
@@ -582,6 +541,20 @@ impl Device for DirectoryDevice {
 
     fn segment_bytes(&self) -> u64 {
         self.options.segment_bytes
+    }
+}
+
+impl Drop for DirectoryDevice {
+    fn drop(&mut self) {
+        if !self.file_system.is_remote() {
+            return;
+        }
+        // Closing a file contacts the server, and the last reference may be dropped by any thread.
+        let files = (lock(&self.active).take(), std::mem::take(&mut *lock(&self.files)));
+        let closing = std::thread::Builder::new().name("close-device".to_owned());
+        if let Err(error) = closing.spawn(move || drop(files)) {
+            tracing::warn!(device = %self.id, %error, "cannot close the segment files in the background");
+        }
     }
 }
 

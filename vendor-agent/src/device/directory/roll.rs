@@ -2,6 +2,7 @@
 //! go where is the device's.
 
 use super::{DirectoryDevice, SEGMENT_BYTES_MIN};
+use crate::device::file_system::sync_entries;
 use crate::device::reclaim::Reclaim;
 use crate::device::segment::{self, Batch, Writable};
 use crate::device::{DeviceError, Purpose};
@@ -12,8 +13,8 @@ use std::path::PathBuf;
 
 /// A segment that has its room but not yet its name.
 pub(super) struct Prepared {
-    path: PathBuf,
-    active: Active,
+    pub(super) path: PathBuf,
+    pub(super) active: Active,
 }
 
 /// The segment being written.
@@ -68,7 +69,8 @@ impl DirectoryDevice {
             .join(segment::file_name(segment))
             .with_extension("tmp");
         let to = loop {
-            match segment::create(&path, bytes, self.reclaim) {
+            let preallocated = if self.file_system.preallocates { bytes } else { 0 };
+            match segment::create(&path, preallocated, self.reclaim) {
                 Ok(to) => break to,
                 Err(error) => match Errno::from_io_error(&error) {
                     Some(Errno::NOSPC | Errno::DQUOT) if purpose == Purpose::Upkeep && bytes > least => {
@@ -79,6 +81,9 @@ impl DirectoryDevice {
                 },
             }
         };
+        if lock(&self.fault).is_none() {
+            self.replenish_reserve();
+        }
         let active = Active {
             segment,
             to,
@@ -92,12 +97,16 @@ impl DirectoryDevice {
     fn open_segment(&self, prepared: Prepared) -> Result<Active, DeviceError> {
         let Prepared { path, active } = prepared;
         let named = std::fs::rename(&path, path.with_extension("seg"))
-            .and_then(|()| File::open(&self.segments_path))
-            .and_then(|directory| directory.sync_all());
+            .and_then(|()| sync_entries(&self.segments_path));
         named.map_err(|error| self.io_fault("name a segment file", &error))?;
         self.remember(active.segment, &active.to.file);
+        let allocated = if self.file_system.preallocates {
+            active.bytes
+        } else {
+            0
+        };
         let mut table = lock(&self.table);
-        table.allocated.insert(active.segment, active.bytes);
+        table.allocated.insert(active.segment, allocated);
         table.active = Some(active.segment);
         Ok(active)
     }

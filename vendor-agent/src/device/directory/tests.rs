@@ -1,10 +1,10 @@
 //! A directory device by itself: segments in order, and large records beside small ones.
 
-use super::super::record::{PieceHeader, RecordBody};
+use super::super::record::PieceHeader;
 use super::*;
 use std::os::unix::fs::FileExt as _;
 use std::time::{Duration, Instant};
-use ullage_model::ids::{ChunkId, CopyId, Digest, Epoch, LeaseId, SessionId};
+use ullage_model::ids::{ChunkId, Digest, Epoch, LeaseId, SessionId};
 
 fn new_device(home: &Path) -> DirectoryDevice {
     let marker = DeviceMarker {

@@ -1,0 +1,301 @@
+//! The index in RocksDB, and how it continues when its disk is full.
+//!
+//! RocksDB cannot be opened for writing on a full disk, and rejects writes after a flush has failed. The agent must still serve
+//! reads and record deletions, because deletions are what frees the disk. In that *degraded* state changes are collected in an
+//! overlay in memory, which readers merge with the database. This is as safe as the memtable: the index has no write-ahead log,
+//! and whatever a crash loses is replayed from the segments.
+//!
+//! [`Disk::recover`] writes the overlay to the database once that accepts writes. After `ENOSPC` RocksDB resumes automatically,
+//! by writing the memtable to a new file. After other errors it does not, so a failed sync is never taken for a success.
+
+use super::LookupError;
+use crate::error::AgentError;
+use rocksdb::{DB, ErrorKind, Options, ReadOptions, WriteBatch};
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError};
+
+/// Rows by key; `None` deletes a row.
+pub(super) type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
+
+/// Memory that the overlay may use. Device writers stop at half of it, which leaves space for the groups that they have begun.
+const OVERLAY_BYTES_MAX: usize = 128 * 1024 * 1024;
+/// Estimated memory of an overlay entry besides its key and row.
+const ENTRY_BYTES: usize = 96;
+/// Free space below which opening for writing is not attempted. Each failed attempt leaves files behind.
+const REOPEN_BYTES: u64 = 4 * 1024 * 1024;
+
+/// A RocksDB with an overlay.
+pub(super) struct Disk {
+    path: PathBuf,
+    options: Options,
+    state: RwLock<State>,
+    degraded: AtomicBool,
+    overlay_bytes: AtomicUsize,
+}
+
+struct State {
+    /// `None` if there was no index and no space to create one.
+    db: Option<DB>,
+    /// The database was opened for writing.
+    writable: bool,
+    overlay: Changes,
+}
+
+impl Disk {
+    /// Opens the database at `path`, or creates it. A corrupt one is discarded, because the segments rebuild it.
+    pub(super) fn open(path: &Path, options: Options) -> Result<Self, AgentError> {
+        let mut opened = open(path, &options, true);
+        let writable = !opened.as_ref().is_err_and(is_out_of_space);
+        if let (false, Err(error)) = (writable, &opened) {
+            log_degraded(path, error);
+            opened = open(path, &options, false);
+        }
+        let state = State {
+            db: opened?,
+            writable,
+            overlay: Changes::new(),
+        };
+        Ok(Self {
+            path: path.to_owned(),
+            options,
+            state: RwLock::new(state),
+            degraded: AtomicBool::new(!writable),
+            overlay_bytes: AtomicUsize::new(0),
+        })
+    }
+
+    fn shared(&self) -> RwLockReadGuard<'_, State> {
+        self.state.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn exclusive(&self) -> RwLockWriteGuard<'_, State> {
+        self.state.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn is_degraded(&self) -> bool {
+        self.degraded.load(Ordering::Acquire)
+    }
+
+    pub(super) fn is_backlogged(&self) -> bool {
+        self.overlay_bytes.load(Ordering::Relaxed) > OVERLAY_BYTES_MAX / 2
+    }
+
+    fn degrade(&self, error: &rocksdb::Error) {
+        if !self.degraded.swap(true, Ordering::AcqRel) {
+            log_degraded(&self.path, error);
+        }
+    }
+
+    pub(super) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, AgentError> {
+        let state = self.shared();
+        match (state.overlay.get(key), &state.db) {
+            (Some(row), _) => Ok(row.clone()),
+            (None, Some(db)) => Ok(db.get(key)?),
+            (None, None) => Ok(None),
+        }
+    }
+
+    /// Passes the rows from `from` on to `each`, in key order, until it returns false.
+    pub(super) fn walk(
+        &self,
+        from: &[u8],
+        options: ReadOptions,
+        may_wait: bool,
+        mut each: impl FnMut(&[u8], &[u8]) -> Result<bool, LookupError>,
+    ) -> Result<(), LookupError> {
+        let state = match self.state.try_read() {
+            Ok(state) => state,
+            Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
+            Err(TryLockError::WouldBlock) if may_wait => self.shared(),
+            Err(TryLockError::WouldBlock) => return Err(LookupError::WouldWait),
+        };
+        let range = (Bound::Included(from), Bound::Unbounded);
+        let mut changes = state.overlay.range::<[u8], _>(range).peekable();
+        if let Some(db) = &state.db {
+            let mut stored = db.raw_iterator_opt(options);
+            stored.seek(from);
+            while let Some((key, row)) = stored.item() {
+                let change = changes.next_if(|(changed, _)| changed.as_slice() <= key);
+                let (next_key, next_row) = match change {
+                    Some((changed, row)) => (changed.as_slice(), row.as_deref()),
+                    None => (key, Some(row)),
+                };
+                if let Some(row) = next_row
+                    && !each(next_key, row)?
+                {
+                    return Ok(());
+                }
+                if change.is_none() || next_key == key {
+                    stored.next();
+                }
+            }
+            stored.status()?;
+        }
+        for (key, row) in changes {
+            if let Some(row) = row
+                && !each(key, row)?
+            {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies all of `changes` or none. The caller serializes this with other writes and with [`Disk::recover`].
+    pub(super) fn write(&self, changes: Changes) -> Result<(), AgentError> {
+        if !self.is_degraded()
+            && let Some(db) = &self.shared().db
+        {
+            match db.write_without_wal(batch(&changes)) {
+                Ok(()) => return Ok(()),
+                Err(error) => self.degrade(&error),
+            }
+        }
+        let mut state = self.exclusive();
+        if self.overlay_bytes.load(Ordering::Relaxed) > OVERLAY_BYTES_MAX {
+            return Err(AgentError::Index(format!(
+                "too many changes wait to be written to {}; free space on its disk",
+                self.path.display()
+            )));
+        }
+        for (key, row) in changes {
+            let bytes = ENTRY_BYTES + key.len() + row.as_ref().map_or(0, Vec::len);
+            if state.overlay.insert(key, row).is_none() {
+                self.overlay_bytes.fetch_add(bytes, Ordering::Relaxed);
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes the memtable to disk. If that fails, the index becomes degraded.
+    pub(super) fn flush(&self) {
+        if !self.is_degraded()
+            && let Some(db) = &self.shared().db
+            && let Err(error) = db.flush()
+        {
+            self.degrade(&error);
+        }
+    }
+
+    /// Leaves the degraded state if the database can be written again.
+    pub(super) fn recover(&self) -> Result<(), AgentError> {
+        if !self.shared().writable {
+            let parent = self.path.parent().unwrap_or(&self.path);
+            let found = rustix::fs::statvfs(parent)
+                .map_err(|error| AgentError::file("query the free space of", parent)(error.into()))?;
+            if found.f_blocks > 0 && found.f_bavail * found.f_frsize < REOPEN_BYTES {
+                return Ok(());
+            }
+            // The overlay is relative to what is on disk, so a corrupt database must not be discarded here.
+            let db = DB::open(&self.options, &self.path)?;
+            let mut state = self.exclusive();
+            (state.db, state.writable) = (Some(db), true);
+        }
+        let state = self.shared();
+        if let Some(db) = &state.db {
+            // While the database is stopped this fails before the large batch is built.
+            db.flush()?;
+            db.write_without_wal(batch(&state.overlay))?;
+            db.flush()?;
+        }
+        drop(state);
+        self.exclusive().overlay.clear();
+        self.overlay_bytes.store(0, Ordering::Relaxed);
+        self.degraded.store(false, Ordering::Release);
+        tracing::info!(path = %self.path.display(), "the index is writable again");
+        Ok(())
+    }
+}
+
+/// Returns `None` if the database is opened read-only and does not exist.
+fn open(path: &Path, options: &Options, writable: bool) -> Result<Option<DB>, AgentError> {
+    let attempt = || match writable {
+        true => DB::open(options, path).map(Some),
+        false if path.join("CURRENT").exists() => DB::open_for_read_only(options, path, false).map(Some),
+        false => Ok(None),
+    };
+    match attempt() {
+        Err(error) if error.kind() == ErrorKind::Corruption => {
+            tracing::warn!(path = %path.display(), %error, "index of the local FAT is damaged; rebuilding it");
+            std::fs::remove_dir_all(path).map_err(AgentError::file("remove", path))?;
+            Ok(attempt()?)
+        }
+        opened => Ok(opened?),
+    }
+}
+
+/// RocksDB's C interface reports the cause only as text.
+fn is_out_of_space(error: &AgentError) -> bool {
+    let text = error.to_string().to_lowercase();
+    text.contains("no space left") || text.contains("quota exceeded")
+}
+
+fn log_degraded(path: &Path, error: &dyn std::fmt::Display) {
+    tracing::error!(
+        path = %path.display(),
+        %error,
+        "cannot write the index; reads and deletions continue, but devices accept no new data. Free space on its disk"
+    );
+}
+
+fn batch(changes: &Changes) -> WriteBatch {
+    let mut batch = WriteBatch::default();
+    for (key, row) in changes {
+        match row {
+            Some(row) => batch.put(key, row),
+            None => batch.delete(key),
+        }
+    }
+    batch
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Changes, Disk, Options, Ordering, ReadOptions};
+
+    fn rows(disk: &Disk) -> Vec<(u8, u8)> {
+        let mut rows = Vec::new();
+        let each = |key: &[u8], row: &[u8]| {
+            rows.push((key[0], row[0]));
+            Ok(true)
+        };
+        disk.walk(&[1], ReadOptions::default(), true, each).unwrap();
+        rows
+    }
+
+    fn changes(rows: &[(u8, Option<u8>)]) -> Changes {
+        let rows = rows.iter();
+        rows.map(|(key, row)| (vec![*key], row.map(|row| vec![row])))
+            .collect()
+    }
+
+    #[test]
+    fn the_overlay_is_merged_with_stored_rows_and_persisted_by_recovery() {
+        let home = tempfile::tempdir().unwrap();
+        let mut options = Options::default();
+        options.create_if_missing(true);
+        let disk = Disk::open(home.path(), options.clone()).unwrap();
+        disk.write(changes(&[(2, Some(0)), (4, Some(0)), (6, Some(0))]))
+            .unwrap();
+        disk.degraded.store(true, Ordering::Release);
+        let overlay = [
+            (0, Some(1)),
+            (1, Some(1)),
+            (2, None),
+            (3, None),
+            (4, Some(1)),
+            (7, Some(1)),
+        ];
+        disk.write(changes(&overlay)).unwrap();
+        let expected = [(1, 1), (4, 1), (6, 0), (7, 1)];
+        assert_eq!(rows(&disk), expected);
+        assert_eq!(disk.get(&[2]).unwrap(), None);
+        disk.recover().unwrap();
+        assert!(!disk.is_degraded());
+        drop(disk);
+        assert_eq!(rows(&Disk::open(home.path(), options).unwrap()), expected);
+    }
+}
