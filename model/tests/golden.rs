@@ -41,6 +41,8 @@ mod reports;
 mod support;
 #[path = "golden/tenant_limits.rs"]
 mod tenant_limits;
+#[path = "golden/unreadable.rs"]
+mod unreadable;
 
 use std::fmt::Debug;
 use std::fmt::Write as _;

@@ -18,6 +18,7 @@ mod checkout;
 mod choice;
 mod clocks;
 mod example;
+mod findings;
 mod gateway;
 mod gentle_end;
 mod identities;

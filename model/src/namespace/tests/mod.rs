@@ -18,6 +18,7 @@ mod reference_model;
 mod releases;
 mod sums;
 mod tags;
+mod unreadable;
 mod uploads;
 mod users;
 mod versions;

@@ -1,0 +1,301 @@
+//! What the leader's health checks count and name, and what they leave out. `health` follows single faults through
+//! `status`, `doctor` and the alerts.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use rustix::fs::{FallocateFlags, fallocate};
+use serde_json::Value;
+use ullage_integration::admin_json::{Admin, Finding};
+use ullage_integration::clients::skip;
+use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
+use ullage_integration::content::Content;
+use ullage_integration::faults::{FileSystem, LoopFileSystem};
+use ullage_integration::http1::Body;
+use ullage_integration::s3::Request;
+use ullage_integration::{metrics, seed, settle};
+
+const BUCKET: &str = "evaluated";
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+fn plan(metads: usize, vendors: usize) -> Plan {
+    let agent = AgentPlan {
+        devices: 1,
+        ..AgentPlan::default()
+    };
+    Plan {
+        metads,
+        gateways: 1,
+        agents: vec![agent; vendors],
+        ..Plan::default()
+    }
+}
+
+/// One chunk: too large to be stored inline.
+fn content(test: &str) -> Content {
+    Content::new(seed::announce(test), "object", 60_000)
+}
+
+/// Repeats an S3 request until it returns `status`.
+async fn send(
+    cluster: &Cluster,
+    request: Request<'_>,
+    content: Option<Content>,
+    status: u16,
+) -> anyhow::Result<()> {
+    let s3 = cluster.s3(0);
+    settle::until(TIMEOUT, async || {
+        let body = content.map_or(Body::Empty, Body::Content);
+        s3.send(&request, body).await?.expect(status).map(drop)
+    })
+    .await
+}
+
+async fn put(cluster: &Cluster, key: &str, class: &str, content: Content) -> anyhow::Result<()> {
+    let headers = [("x-amz-storage-class", class)];
+    send(
+        cluster,
+        Request::object("PUT", BUCKET, key).headers(&headers),
+        Some(content),
+        200,
+    )
+    .await
+}
+
+async fn run(admin: &Admin, arguments: &[&str]) -> anyhow::Result<String> {
+    settle::until(TIMEOUT, async || admin.run(arguments)).await
+}
+
+/// Waits until the findings whose codes start with `prefix` are exactly `expected`, each as `CODE SUBJECT`.
+async fn expect(admin: &Admin, prefix: &str, expected: &[String]) -> anyhow::Result<Vec<Finding>> {
+    settle::until(TIMEOUT, async || {
+        let mut findings = admin.findings()?;
+        findings.retain(|finding| finding.code.starts_with(prefix));
+        let named: BTreeSet<String> = findings
+            .iter()
+            .map(|it| format!("{} {}", it.code, it.subject.name))
+            .collect();
+        ensure!(
+            named == expected.iter().cloned().collect(),
+            "expected {expected:?}: {findings:?}"
+        );
+        Ok(findings)
+    })
+    .await
+}
+
+/// The keys that `fat lost` lists, all of which must be unreadable and not lost.
+fn listed_as_unreadable(admin: &Admin) -> anyhow::Result<BTreeSet<String>> {
+    let objects: Vec<Value> = serde_json::from_str(&admin.run(&["--json", "fat", "lost"])?)?;
+    ensure!(
+        objects.iter().all(|object| object["state"] == "unreadable"),
+        "{objects:?}"
+    );
+    Ok(objects
+        .iter()
+        .filter_map(|object| object["key"].as_str().map(str::to_owned))
+        .collect())
+}
+
+fn holders(admin: &Admin, key: &str) -> anyhow::Result<BTreeSet<String>> {
+    let copies = admin.fat_show(BUCKET, key)?.chunks.remove(0).copies;
+    let mut vendors = admin.vendors()?;
+    vendors.retain(|vendor| copies.iter().any(|copy| copy.vendor == vendor.vendor));
+    Ok(vendors.into_iter().map(|vendor| vendor.name).collect())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn counts_and_lists_exactly_the_objects_at_two_offline_vendors() -> anyhow::Result<()> {
+    let content = content("counts_and_lists_exactly_the_objects_at_two_offline_vendors");
+    let mut cluster = Cluster::start(plan(3, 4)).await?;
+    let admin = cluster.admin(0);
+    run(&admin, &["rebalance", "pause"]).await?;
+    cluster.s3(0).create_bucket(BUCKET).await?;
+    let keys: Vec<String> = (0..12).map(|number| format!("object-{number}")).collect();
+    for key in &keys {
+        put(&cluster, key, "STANDARD", content).await?;
+    }
+    let offline = settle::until(TIMEOUT, async || holders(&admin, &keys[0])).await?;
+    for name in &offline {
+        let index = cluster.agent_named(name)?;
+        cluster.agents[index].kill()?;
+    }
+    let mut affected = BTreeSet::new();
+    for key in &keys {
+        let holders = settle::until(TIMEOUT, async || holders(&admin, key)).await?;
+        affected.extend(holders.is_subset(&offline).then(|| key.clone()));
+    }
+    let wait_for = async |affected: &BTreeSet<String>| {
+        settle::until(TIMEOUT, async || {
+            let chunks = admin.status()?.chunks.context("chunks are not counted")?;
+            let counts = (chunks.unreadable, chunks.unreadable_is_lower_bound, chunks.lost);
+            ensure!(
+                counts == (affected.len() as u64, false, 0),
+                "{affected:?}: {chunks:?}"
+            );
+            let listed = listed_as_unreadable(&admin)?;
+            ensure!(listed == *affected, "{listed:?} instead of {affected:?}");
+            Ok(())
+        })
+        .await
+    };
+    wait_for(&affected).await?;
+
+    // A new leader is never healthy in between, and counts the same chunks.
+    run(&admin, &["metad", "transfer"]).await?;
+    let status = settle::until(TIMEOUT, async || admin.status()).await?;
+    ensure!(!status.healthy, "{status:?}");
+    wait_for(&affected).await?;
+    settle::until(TIMEOUT, async || {
+        let leader = &cluster.metads[cluster.leader(0)?].daemon;
+        let page = leader.metrics().await?;
+        let value = |code: &str| metrics::sum(&page, "ullage_health_finding", &format!("code=\"{code}\""));
+        let values = ["vendor_offline", "data_unreadable", "data_lost"].map(value);
+        ensure!(values == [Some(2.0), Some(1.0), Some(0.0)], "{values:?}");
+        ensure!(
+            leader.log()?.contains("data_unreadable"),
+            "the leader has not logged the finding"
+        );
+        Ok(())
+    })
+    .await?;
+
+    send(&cluster, Request::object("DELETE", BUCKET, &keys[0]), None, 204).await?;
+    affected.remove(&keys[0]);
+    wait_for(&affected).await?;
+
+    cluster.restart_all().await?;
+    wait_for(&BTreeSet::new()).await?;
+    admin.wait_until_healthy(TIMEOUT).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_classes_in_use_affect_health_and_planned_work_is_named() -> anyhow::Result<()> {
+    let content = content("only_classes_in_use_affect_health_and_planned_work_is_named");
+    let mut cluster = Cluster::start(plan(1, 4)).await?;
+    let admin = cluster.admin(0);
+    cluster.s3(0).create_bucket(BUCKET).await?;
+    run(&admin, &["class", "set", "UNUSED", "--copies", "5"]).await?;
+    run(&admin, &["class", "set", "WIDE", "--copies", "4"]).await?;
+    put(&cluster, "wide", "WIDE", content).await?;
+    admin.wait_until_healthy(TIMEOUT).await?;
+
+    run(&admin, &["vendor", "maintenance", "vendor-1", "--for", "1h"]).await?;
+    cluster.agents[0].kill()?;
+    expect(&admin, "vendor_", &["vendor_in_maintenance vendor-1".to_owned()]).await?;
+    expect(&admin, "class_", &["class_degraded WIDE".to_owned()]).await?;
+
+    send(&cluster, Request::object("DELETE", BUCKET, "wide"), None, 204).await?;
+    expect(&admin, "class_", &[]).await?;
+
+    // A class is also in use while a lifecycle rule moves objects to it.
+    run(
+        &admin,
+        &[
+            "class",
+            "set",
+            "GLACIER",
+            "--copies",
+            "2",
+            "--device-class",
+            "tape",
+        ],
+    )
+    .await?;
+    let rules =
+        b"<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter></Filter><Transition><Days>30</Days>\
+        <StorageClass>GLACIER</StorageClass></Transition></Rule></LifecycleConfiguration>";
+    let md5 = ullage_integration::s3::content_md5(rules);
+    let (query, headers) = ([("lifecycle", "")], [("content-md5", md5.as_str())]);
+    let request = Request::object("PUT", BUCKET, "").query(&query).headers(&headers);
+    let s3 = cluster.s3(0);
+    settle::until(TIMEOUT, async || {
+        s3.send(&request, Body::Bytes(rules)).await?.expect(200)
+    })
+    .await?;
+    let findings = expect(&admin, "class_", &["class_unwritable GLACIER".to_owned()]).await?;
+    ensure!(
+        findings[0].cause.contains("without the device class"),
+        "{findings:?}"
+    );
+    send(
+        &cluster,
+        Request::object("DELETE", BUCKET, "").query(&query),
+        None,
+        204,
+    )
+    .await?;
+
+    cluster.restart_all().await?;
+    run(&admin, &["vendor", "cancel", "vendor-1"]).await?;
+    run(&admin, &["vendor", "drain", "vendor-2", "--force"]).await?;
+    expect(&admin, "vendor_", &["vendor_drained vendor-2".to_owned()]).await?;
+    admin.wait_until_healthy(TIMEOUT).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn full_disks_on_a_majority_of_metadata_nodes_stop_writes_but_not_reads() -> anyhow::Result<()> {
+    const TEST: &str = "full_disks_on_a_majority_of_metadata_nodes_stop_writes_but_not_reads";
+    if let Some(reason) = LoopFileSystem::unavailable(FileSystem::Ext4) {
+        skip(TEST, &reason);
+        return Ok(());
+    }
+    let (content, directory) = (content(TEST), tempfile::tempdir()?);
+    let disk = LoopFileSystem::create(FileSystem::Ext4, directory.path(), 2 << 30)?;
+    let mut cluster = Cluster::prepare(plan(3, 2))?;
+    let mut expected = Vec::new();
+    for node in &cluster.metads[..2] {
+        let (old, new) = (
+            format!("{:?}", node.data()),
+            format!("{:?}", disk.path().join(&node.name)),
+        );
+        std::fs::write(
+            node.settings(),
+            std::fs::read_to_string(node.settings())?.replace(&old, &new),
+        )?;
+        expected.push(format!("metadata_disk_full {}", node.address));
+    }
+    cluster.start_all().await?;
+    let admin = cluster.admin(0);
+    cluster.s3(0).create_bucket(BUCKET).await?;
+    put(&cluster, "before", "STANDARD", content).await?;
+
+    // A node counts as full below about 240 MiB here, and releases its ballast below a quarter of that.
+    let filler = disk.path().join("filler");
+    fallocate(
+        File::create(&filler)?,
+        FallocateFlags::empty(),
+        0,
+        disk.free_bytes()? - (120 << 20),
+    )?;
+    settle::until(TIMEOUT, async || {
+        ensure!(cluster.leader(0)? == 2, "a node with a full disk leads");
+        let findings = expect(&admin, "metadata_", &expected).await?;
+        ensure!(
+            findings.iter().all(|it| it.cause.contains("writes are refused")),
+            "{findings:?}"
+        );
+        Ok(())
+    })
+    .await?;
+    send(
+        &cluster,
+        Request::object("PUT", BUCKET, "during"),
+        Some(content),
+        507,
+    )
+    .await?;
+
+    // Without the only node that has space, a full node must be elected after all.
+    cluster.metads[2].kill()?;
+    let s3 = cluster.s3(0);
+    settle::until(TIMEOUT, async || s3.check(BUCKET, "before", content).await).await?;
+    send(&cluster, Request::object("DELETE", BUCKET, "before"), None, 204).await?;
+
+    std::fs::remove_file(filler)?;
+    cluster.restart_all().await?;
+    put(&cluster, "after", "STANDARD", content).await?;
+    admin.wait_until_healthy(TIMEOUT).await
+}

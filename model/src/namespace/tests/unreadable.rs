@@ -1,0 +1,113 @@
+//! Chunks and objects whose copies are all offline, and the search for classes in use.
+
+use super::world::{CHUNK, World};
+use crate::command::{Command, Reply};
+use crate::fat::offline::{Offline, Position};
+use crate::fat::query;
+use crate::fat::rows::VendorState;
+use crate::ids::VendorId;
+use crate::namespace::{class_usage, objects};
+use crate::wire::agent::{DamagedCopy, DeviceState};
+use std::collections::BTreeMap;
+
+/// Checks the count of chunks and the listed objects with every page size. A key with `!` is lost.
+fn assert_unreadable(world: &World, chunks: u64, keys: &[&str]) {
+    let offline = Offline::read(&world.rows).unwrap();
+    for limit in 1..12 {
+        let (mut counted, mut position) = (0, Some(Position::default()));
+        while let Some(from) = position {
+            let (found, next) = offline.count_unreadable(&world.rows, from, limit).unwrap();
+            (counted, position) = (counted + found, next);
+        }
+        assert_eq!(counted, chunks, "limit {limit}");
+        let (mut listed, mut after) = (Vec::new(), None);
+        loop {
+            let (page, next) = objects::unreadable(&world.rows, after.as_ref(), limit).unwrap();
+            listed.extend(
+                page.into_iter()
+                    .map(|it| it.key + if it.is_lost { "!" } else { "" }),
+            );
+            after = next;
+            if after.is_none() {
+                break;
+            }
+        }
+        assert_eq!(listed, keys, "limit {limit}");
+    }
+}
+
+fn set_state(world: &mut World, vendor: u64, state: VendorState) {
+    let vendor = VendorId(vendor);
+    assert_eq!(world.run(&Command::SetVendorState { vendor, state }), Reply::Done);
+}
+
+fn damage_all_copies(world: &mut World, vendor: u64) {
+    let vendor = VendorId(vendor);
+    let (copies, _) = query::copies(&world.rows, vendor, None, usize::MAX).unwrap();
+    let copies = copies
+        .into_iter()
+        .map(|(copy, _)| DamagedCopy { copy, lost: false })
+        .collect();
+    assert_eq!(world.run(&Command::ReportDamaged { vendor, copies }), Reply::Done);
+}
+
+#[test]
+fn finds_each_chunk_once_whose_good_copies_are_all_offline() {
+    let mut world = World::upgraded();
+    // The world places chunks on these pairs of vendors in turn.
+    for key in ["at-2-3", "at-3-1", "at-1-2"] {
+        world.put(key, 1, CHUNK);
+    }
+    let upload = world.upload("parts");
+    let part = world.part("parts", upload, 1, 1, 3 * CHUNK);
+    world.complete("parts", upload, &[part], 1);
+    world.put("inline", 2, 10);
+
+    set_state(&mut world, 1, VendorState::Stale);
+    assert_unreadable(&world, 0, &[]);
+    set_state(&mut world, 2, VendorState::Dead);
+    assert_unreadable(&world, 2, &["at-1-2", "parts"]);
+    set_state(&mut world, 2, VendorState::Healthy);
+    assert_unreadable(&world, 0, &[]);
+
+    let vendor = VendorId(3);
+    let mut devices = query::vendor(&world.rows, vendor).unwrap().unwrap().devices;
+    for device in &mut devices {
+        device.state = DeviceState::Gone;
+    }
+    assert_eq!(
+        world.run(&Command::UpdateDevices { vendor, devices }),
+        Reply::Done
+    );
+    assert_unreadable(&world, 2, &["at-3-1", "parts"]);
+
+    damage_all_copies(&mut world, 2);
+    assert_unreadable(&world, 6, &["at-1-2", "at-2-3", "at-3-1", "parts"]);
+    damage_all_copies(&mut world, 3);
+    assert_unreadable(&world, 4, &["at-1-2", "at-2-3!", "at-3-1", "parts!"]);
+}
+
+#[test]
+fn a_class_is_in_use_until_its_last_chunk_is_deleted() {
+    let mut world = World::upgraded();
+    world.put("deleted", 1, 3 * CHUNK);
+    world.put("kept", 2, CHUNK);
+    world.delete("deleted");
+    world.drain();
+    let search = |world: &World| {
+        let (mut found, mut after) = (BTreeMap::new(), None);
+        loop {
+            after = class_usage::search(&world.rows, after.as_ref(), 1, &mut found).unwrap();
+            if after.is_none() {
+                return found;
+            }
+        }
+    };
+    let evidence = search(&world).remove("STANDARD").unwrap();
+    assert!(evidence.uses(&world.rows, "STANDARD").unwrap());
+    assert!(!evidence.uses(&world.rows, "GLACIER").unwrap());
+    world.delete("kept");
+    world.drain();
+    assert!(!evidence.uses(&world.rows, "STANDARD").unwrap());
+    assert!(search(&world).is_empty());
+}
