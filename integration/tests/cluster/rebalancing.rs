@@ -1,0 +1,320 @@
+//! Rebalancing fills a new vendor within the rules of each class, and the operator can pause and limit it and repair.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, ensure};
+use serde::Deserialize;
+use ullage_integration::admin_json::{Admin, Id};
+use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
+use ullage_integration::content::Content;
+use ullage_integration::http1::Body;
+use ullage_integration::s3::Request;
+use ullage_integration::{patient, seed, settle};
+
+const BUCKET: &str = "cellar";
+const MIB: u64 = 1 << 20;
+/// The limit that the tests set, in bytes per second. Every object is one chunk of 1 MiB.
+const RATE: u64 = 2 * MIB;
+/// How long a state must last to count as stable: several turns of the leader's moves task.
+const STABLE: Duration = Duration::from_secs(3);
+/// Classes that must keep their copies off the new vendor, each for another reason.
+const PINNED: [(&str, [&str; 2]); 4] = [
+    ("REGION", ["--regions", "here"]),
+    ("PRICE", ["--max-price", "5"]),
+    ("DEVICES", ["--device-class", "ssd"]),
+    ("LATENCY", ["--max-latency", "10s"]),
+];
+
+/// `repair status` or `rebalance status`.
+#[derive(Debug, PartialEq, Eq, Deserialize)]
+struct Moves {
+    paused: bool,
+    limit_bytes_per_second: Option<u64>,
+    in_flight: u64,
+    moved_copies: u64,
+}
+
+/// Runs a command until it succeeds: the leader may change at any time.
+async fn run(admin: &Admin, arguments: &[&str]) -> anyhow::Result<String> {
+    settle::until(settle::deadline(), async || admin.run(arguments)).await
+}
+
+async fn moves(admin: &Admin, kind: &str) -> anyhow::Result<Moves> {
+    Ok(serde_json::from_str(
+        &run(admin, &["--json", kind, "status"]).await?,
+    )?)
+}
+
+async fn wait_for_finding(admin: &Admin, code: &str, cause: Option<&str>) -> anyhow::Result<()> {
+    settle::until(settle::deadline(), async || {
+        let status = admin.status()?;
+        let is_as_expected = match (status.finding(code), cause) {
+            (Some(finding), Some(cause)) => finding.cause.contains(cause),
+            (finding, cause) => finding.is_none() && cause.is_none(),
+        };
+        ensure!(is_as_expected, "{:?}", status.findings);
+        Ok(())
+    })
+    .await
+}
+
+async fn store(
+    cluster: &Cluster,
+    seed: u64,
+    class: &str,
+    count: u64,
+) -> anyhow::Result<Vec<(String, Content)>> {
+    let (s3, headers) = (cluster.s3(0), [("x-amz-storage-class", class)]);
+    let mut objects = Vec::new();
+    for number in 0..count {
+        let key = format!("{class}/{number}");
+        let content = Content::new(seed, &key, MIB);
+        let request = Request::object("PUT", BUCKET, &key).headers(&headers);
+        patient::send(&s3, &request, Body::Content(content))
+            .await?
+            .0
+            .expect(200)?;
+        objects.push((key, content));
+    }
+    Ok(objects)
+}
+
+/// The vendors with a good copy of an object.
+async fn holders(admin: &Admin, key: &str) -> anyhow::Result<BTreeSet<Id>> {
+    let object = settle::until(settle::deadline(), async || admin.fat_show(BUCKET, key)).await?;
+    let copies = object.chunks.into_iter().flat_map(|chunk| chunk.copies);
+    Ok(copies
+        .filter(|copy| copy.state == "good")
+        .map(|copy| copy.vendor)
+        .collect())
+}
+
+/// The id of a vendor, and how many objects' copies it holds.
+async fn vendor(admin: &Admin, name: &str) -> anyhow::Result<(Id, u64)> {
+    let vendors = settle::until(settle::deadline(), async || admin.vendors()).await?;
+    let row = vendors
+        .into_iter()
+        .find(|row| row.name == name)
+        .context("an unknown vendor")?;
+    Ok((row.vendor, row.room.used / MIB))
+}
+
+/// Resumes `kind`, and checks the limit at every poll until `progress` reports `copies` moves.
+async fn resume_within_limit(
+    admin: &Admin,
+    kind: &str,
+    copies: u64,
+    progress: impl AsyncFn() -> anyhow::Result<u64>,
+) -> anyhow::Result<()> {
+    let resumed = Instant::now();
+    run(admin, &[kind, "resume"]).await?;
+    loop {
+        let moved = progress().await?;
+        let elapsed = resumed.elapsed();
+        // Two seconds of allowance may be saved up. One chunk may start on credit, and one more after a leader change.
+        let allowed = u128::from(RATE) * (elapsed.as_millis() + 2000) / 1000 + u128::from(2 * MIB);
+        ensure!(
+            u128::from(moved * MIB) <= allowed,
+            "{moved} MiB moved in {elapsed:?}"
+        );
+        if moved >= copies {
+            return Ok(());
+        }
+        ensure!(elapsed < settle::deadline(), "only {moved} copies have moved");
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+}
+
+fn plan(metads: usize, vendors: usize) -> Plan {
+    let agent = AgentPlan {
+        devices: 1,
+        device_capacity: 128 * MIB,
+        ..AgentPlan::default()
+    };
+    Plan {
+        metads,
+        agents: vec![agent; vendors],
+        gateways: 1,
+        metad_settings: "vendors.heartbeat_ms = 300".to_owned(),
+        ..Plan::default()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_vendor_is_filled_within_the_class_rules_and_the_limit() -> anyhow::Result<()> {
+    let seed = seed::announce("a_new_vendor_is_filled_within_the_class_rules_and_the_limit");
+    let mut cluster = Cluster::start(plan(3, 2)).await?;
+    let admin = cluster.admin(0);
+    cluster.s3(0).create_bucket(BUCKET).await?;
+    // These are stored first, so rebalancing must get past copies that cannot move.
+    let mut pinned = Vec::new();
+    for (class, rule) in PINNED {
+        run(
+            &admin,
+            &[
+                &["class", "set", class, "--copies", "2", "--chunk", "1MiB"][..],
+                &rule,
+            ]
+            .concat(),
+        )
+        .await?;
+        pinned.extend(store(&cluster, seed, class, 4).await?);
+    }
+    run(
+        &admin,
+        &[
+            "class", "set", "ZONES", "--copies", "2", "--chunk", "1MiB", "--zones", "2",
+        ],
+    )
+    .await?;
+    let zoned = store(&cluster, seed, "ZONES", 4).await?;
+    let movable = store(&cluster, seed, "STANDARD", 24).await?;
+
+    run(&admin, &["rebalance", "pause"]).await?;
+    run(&admin, &["rebalance", "limit", "2MiB/s"]).await?;
+    let index = cluster.add_agent(&AgentPlan {
+        devices: 1,
+        device_capacity: 1024 * MIB,
+        device_class: "hdd".to_owned(),
+        region: "there".to_owned(),
+        zone: Some("zone-vendor-1".to_owned()),
+        price: 10,
+        ..AgentPlan::default()
+    })?;
+    cluster.agents[index].restart().await?;
+    let leader = cluster.wait_for_leader(0).await?;
+    cluster.metads[leader].kill()?;
+    wait_for_finding(&admin, "rebalancing_paused", Some("paused")).await?;
+    cluster.wait_for_vendors(3).await?;
+    tokio::time::sleep(STABLE).await;
+    let status: serde_json::Value = serde_json::from_str(&run(&admin, &["--json", "status"]).await?)?;
+    let expected = serde_json::json!({ "paused": true, "limit_bytes_per_second": RATE });
+    ensure!(
+        status["rebalance"] == expected && status["repair"]["paused"] == false,
+        "{status}"
+    );
+    let (new, received) = vendor(&admin, "vendor-3").await?;
+    ensure!(received == 0, "{received} copies moved during the pause");
+
+    resume_within_limit(&admin, "rebalance", 14, async || {
+        Ok(vendor(&admin, "vendor-3").await?.1)
+    })
+    .await?;
+    for name in ["vendor-1", "vendor-2"] {
+        ensure!(vendor(&admin, name).await?.1 < 44, "{name} has given nothing");
+    }
+    wait_for_finding(&admin, "rebalancing_paused", None).await?;
+    run(&admin, &["rebalance", "limit", "none"]).await?;
+    // The pinned copies keep vendor-2 more than ten points fuller than the new vendor, so every movable chunk must go.
+    for (key, _) in &movable {
+        settle::until(settle::deadline(), async || {
+            let holders = holders(&admin, key).await?;
+            ensure!(
+                holders.len() == 2 && holders.contains(&new),
+                "{key} is at {holders:?}"
+            );
+            Ok(())
+        })
+        .await?;
+    }
+    let ended = settle::until(settle::deadline(), async || {
+        let before = moves(&admin, "rebalance").await?;
+        tokio::time::sleep(STABLE).await;
+        ensure!(
+            before.in_flight == 0 && moves(&admin, "rebalance").await? == before,
+            "still moving"
+        );
+        Ok(before)
+    })
+    .await?;
+    ensure!(ended.moved_copies <= 28, "some chunks moved twice: {ended:?}");
+
+    for (key, _) in &pinned {
+        ensure!(!holders(&admin, key).await?.contains(&new), "{key} has moved");
+    }
+    let (other_zone, _) = vendor(&admin, "vendor-2").await?;
+    for (key, _) in &zoned {
+        ensure!(
+            holders(&admin, key).await?.contains(&other_zone),
+            "{key} is in one zone"
+        );
+    }
+    cluster.settle(0).await?;
+    for (key, content) in movable.iter().chain(&zoned) {
+        cluster.s3(0).check(BUCKET, key, *content).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repair_obeys_its_pause_and_limit_but_not_those_of_rebalancing() -> anyhow::Result<()> {
+    const OBJECTS: u64 = 14;
+    let seed = seed::announce("repair_obeys_its_pause_and_limit_but_not_those_of_rebalancing");
+    let mut cluster = Cluster::start(plan(1, 2)).await?;
+    let admin = cluster.admin(0);
+    cluster.s3(0).create_bucket(BUCKET).await?;
+    let objects = store(&cluster, seed, "STANDARD", OBJECTS).await?;
+    for (rate, cause) in [("0", "use `pause`"), ("fast", "such as 50MiB/s")] {
+        let error = admin.run(&["repair", "limit", rate]).err().context("accepted")?;
+        ensure!(error.to_string().contains(cause), "{error}");
+    }
+    run(&admin, &["rebalance", "pause"]).await?;
+    run(&admin, &["rebalance", "limit", "1"]).await?;
+    run(&admin, &["repair", "limit", "2MiB"]).await?;
+    let printed = run(&admin, &["repair", "pause"]).await?;
+    ensure!(
+        printed.contains("only one copy left") && printed.contains("2.0 MiB/s"),
+        "{printed}"
+    );
+    for _ in 0..2 {
+        let index = cluster.add_agent(&AgentPlan::default())?;
+        cluster.agents[index].restart().await?;
+    }
+    cluster.agents[0].kill()?;
+    run(&admin, &["vendor", "remove", "vendor-1", "--force"]).await?;
+    wait_for_finding(&admin, "repair_paused", Some("with only one copy left: 14")).await?;
+    tokio::time::sleep(STABLE).await;
+    let paused = moves(&admin, "repair").await?;
+    ensure!(
+        paused.paused && paused.moved_copies + paused.in_flight == 0,
+        "{paused:?}"
+    );
+    ensure!(paused.limit_bytes_per_second == Some(RATE), "{paused:?}");
+    let status = admin.status()?;
+    ensure!(
+        !status.healthy && status.finding("repair_blocked").is_none(),
+        "{status:?}"
+    );
+
+    resume_within_limit(&admin, "repair", OBJECTS, async || {
+        Ok(moves(&admin, "repair").await?.moved_copies)
+    })
+    .await?;
+    wait_for_finding(&admin, "repair_paused", None).await?;
+
+    // Rebalancing is still paused.
+    run(&admin, &["repair", "limit", "none"]).await?;
+    run(&admin, &["vendor", "drain", "vendor-2"]).await?;
+    settle::until(settle::deadline(), async || {
+        ensure!(
+            vendor(&admin, "vendor-2").await?.1 == 0,
+            "the drain has not finished"
+        );
+        Ok(())
+    })
+    .await?;
+    for (key, content) in &objects {
+        cluster.s3(0).check(BUCKET, key, *content).await?;
+    }
+    let log = cluster.gateways[0].daemon.log()?;
+    for line in [
+        "repair paused",
+        "repair resumed",
+        "repair limit changed",
+        "rebalance paused",
+    ] {
+        ensure!(log.contains(line), "no audit line {line:?}");
+    }
+    Ok(())
+}
