@@ -25,6 +25,7 @@ use crate::receipts::Signer;
 use crate::scrub::Scrubbed;
 use crate::sending::Sending;
 use crate::sync::{Shared, lock};
+use crate::urgent_scrub::UrgentScrubs;
 use crate::workers::{Worker, Workers};
 use ed25519_dalek::SigningKey;
 use serde::{Deserialize, Serialize};
@@ -76,6 +77,7 @@ pub struct Agent {
     /// The call for relief, while there is one.
     pub(crate) relief: Shared<Option<Relief>>,
     pub(crate) scrubbed: Shared<Scrubbed>,
+    pub(crate) urgent_scrubs: UrgentScrubs,
     /// The devices of the settings; held while devices are opened or closed.
     pub(crate) wanted: tokio::sync::Mutex<Vec<Configured>>,
     pub(crate) mounts: Mounts,
@@ -208,6 +210,7 @@ impl Agent {
             config,
             metad: environment.metad,
             peers: environment.peers,
+            urgent_scrubs: UrgentScrubs::load(&data_dir),
             data_dir: Shared::new(data_dir),
             key,
             fat,
@@ -374,10 +377,12 @@ impl Agent {
         })
     }
 
-    /// Counts against `device` that it did not give `copy` back as it was written, and remembers the copy.
+    /// Counts against `device` that it did not give `copy` back as it was written, remembers the copy, and starts an
+    /// urgent scrub of the device.
     pub(crate) fn note_failed(&self, device: DeviceId, copy: CopyId, lost: bool) {
         let failure = if lost { Failure::Read } else { Failure::Damaged };
         self.metrics.device_failed(device, failure);
+        self.urgent_scrubs.damage_found(copy, Some(device));
         self.note_damaged(copy, lost);
     }
 

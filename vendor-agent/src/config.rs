@@ -75,6 +75,9 @@ pub struct Config {
     /// Seconds between the end of one scrub and the next.
     #[serde(default = "default_scrub_pause_s", deserialize_with = "units::seconds")]
     pub scrub_pause_s: u64,
+    /// Bytes per second that urgent scrubs read from all devices together; 0 disables them.
+    #[serde(default = "default_urgent_scrub_rate", deserialize_with = "units::bytes")]
+    pub urgent_scrub_rate: u64,
     /// Seconds for which a device must be gone before its copies are reported lost. Until then reads go to other
     /// copies, and nothing is copied for what a mount that comes back brings back.
     #[serde(default = "default_lost_after_s", deserialize_with = "units::seconds")]
@@ -134,6 +137,7 @@ impl Config {
             compact_rate: default_compact_rate(),
             scrub_rate: default_scrub_rate(),
             scrub_pause_s: default_scrub_pause_s(),
+            urgent_scrub_rate: default_urgent_scrub_rate(),
             lost_after_s: default_lost_after_s(),
             high_water_percent: default_high_water_percent(),
             shutdown_patience_s: default_shutdown_patience_s(),
@@ -205,6 +209,10 @@ fn default_scrub_rate() -> u64 {
 
 fn default_scrub_pause_s() -> u64 {
     24 * 3600
+}
+
+fn default_urgent_scrub_rate() -> u64 {
+    128 * 1024 * 1024
 }
 
 fn default_high_water_percent() -> u64 {

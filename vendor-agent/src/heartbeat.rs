@@ -134,6 +134,7 @@ impl Agent {
                     () = self.erase_forever() => {}
                     () = self.close_forever() => {}
                     () = Arc::clone(&self).scrub_forever() => {}
+                    () = self.run_urgent_scrubs() => {}
                     () = self.report_lost_forever() => {}
                     () = self.watch_devices_forever() => {}
                     () = self.send_forever() => {}
@@ -292,7 +293,7 @@ impl Agent {
                 life: Some(self.life()),
                 audits: Some(self.audits.answers()),
                 disks: self.devices.disks(),
-                scrubs: Default::default(),
+                scrubs: self.urgent_scrubs.report(self.config.urgent_scrub_rate),
             },
         )
     }
@@ -359,6 +360,7 @@ impl Agent {
         }
         self.sending.ordered(reply.send);
         self.audits.ordered(reply.audits);
+        self.urgent_scrubs.ordered(reply.scrubs, reply.closed.mark);
         self.leases.learn(&ClosedState::from(reply.closed));
         self.leases.close(&reply.close);
         inner.close.extend(reply.close.into_iter().take(COPIES_PER_BATCH));

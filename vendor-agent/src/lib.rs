@@ -44,6 +44,7 @@ mod scrub;
 mod sending;
 mod show;
 mod sync;
+mod urgent_scrub;
 mod workers;
 
 pub use agent::{Agent, LocalCopy, LocalPiece};

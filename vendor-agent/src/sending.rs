@@ -204,6 +204,7 @@ impl Agent {
                     None => {
                         // Every frame is as it was written, but not what the FAT says was to be written.
                         agent.note_damaged(copy, false);
+                        agent.urgent_scrubs.damage_found(copy, None);
                         Err(ChunkRefusal::CopyDamaged(copy))
                     }
                 };

@@ -24,6 +24,7 @@ mod overview;
 mod print;
 mod proof;
 mod reserve;
+mod scrub;
 mod settlement;
 mod show;
 mod status;

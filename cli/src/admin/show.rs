@@ -40,6 +40,7 @@ pub(super) fn show(options: &Options, command: &Command, answer: &Value) -> anyh
     }
     match command {
         Command::Doctor(_) => doctor::outcome(answer),
+        Command::Vendor(VendorCommand::Scrub { .. }) => super::scrub::outcome(answer),
         Command::Checkout(_) | Command::Release(_) => checkout::outcome(answer),
         _ => Ok(()),
     }
@@ -79,6 +80,7 @@ fn introduce(command: &Command, answer: &Value) -> anyhow::Result<()> {
             let note = "Repair, drains and offloading are not affected.";
             print::print(&move_controls::summary("Rebalancing", note, answer))
         }
+        Command::Vendor(VendorCommand::Scrub { .. }) => print::print(&super::scrub::summary(answer)),
         Command::Apply(_) => print::print(&format!("{}\n", apply::summary(answer))),
         Command::Kek(_) => print::print(&format!("{}\n\n", encryption::kek_summary(answer))),
         Command::Upgrade(_) => print::print(&format!("{}\n", upgrade::summary(answer))),

@@ -53,6 +53,7 @@ pub(super) fn table(command: &Command, answer: &Value) -> Table {
                 ("QUARANTINED", "/quarantined_bytes"),
             ],
         ),
+        Command::Vendor(VendorCommand::Scrub { .. }) => super::scrub::table(answer),
         Command::Vendor(VendorCommand::Audits) => Table::rows(
             answer,
             &[

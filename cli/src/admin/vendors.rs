@@ -29,6 +29,14 @@ pub(super) enum VendorCommand {
         #[arg(long)]
         wait: bool,
     },
+    /// Read and verify all copies of a vendor now. Damaged copies are repaired. A scrub that is running starts over.
+    Scrub {
+        /// Its name or number.
+        vendor: String,
+        /// Wait until the scrub has ended, and show its progress and result. Ctrl+C ends only the waiting.
+        #[arg(long)]
+        wait: bool,
+    },
     /// Keep a vendor after all: ends its draining and its maintenance.
     Cancel {
         /// Its name or number.
@@ -111,6 +119,13 @@ pub(super) async fn ask(client: &Client, command: &VendorCommand) -> anyhow::Res
             match wait {
                 true => super::drain::wait(client, &began).await,
                 false => Ok(began),
+            }
+        }
+        VendorCommand::Scrub { vendor, wait } => {
+            let started = tell(client, vendor, "scrub", &json!({})).await?;
+            match wait {
+                true => super::scrub::wait(client, &started).await,
+                false => Ok(started),
             }
         }
         VendorCommand::Cancel { vendor } => tell(client, vendor, "cancel", &json!({})).await,
@@ -231,6 +246,9 @@ pub(super) fn shown(vendors: &Value, all: bool) -> Value {
     let rows = rows.iter().filter(|row| all || !is_removed(row));
     let in_table = |row: &Value| {
         let mut row = row.clone();
+        if row["unreachable"] == true {
+            row["state"] = json!("unreachable");
+        }
         if !row["leaving"].is_null() {
             row["plan"] = json!("leaving");
         }

@@ -87,6 +87,10 @@ pub struct Options {
     /// Time between the end of one scrub and the next.
     #[arg(long, value_name = "TIME", value_parser = parse_seconds, env = "ULLAGE_SCRUB_PAUSE_S")]
     scrub_pause_s: Option<u64>,
+    /// Bytes per second that a scrub reads after damage was found, or for `ullage admin vendor scrub`; 0 disables such
+    /// scrubs [default: 128MiB].
+    #[arg(long, value_name = "SIZE", value_parser = parse_bytes, env = "ULLAGE_URGENT_SCRUB_RATE")]
+    urgent_scrub_rate: Option<u64>,
     /// How long a device must be away before its copies are reported lost [default: 2min].
     #[arg(long, value_name = "TIME", value_parser = parse_seconds, env = "ULLAGE_LOST_AFTER_S")]
     lost_after_s: Option<u64>,

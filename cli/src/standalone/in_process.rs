@@ -24,6 +24,7 @@ use ullage_model::wire::metad::{
     ReserveRequest, ResolveRequest, StatusReply, SubmitReply, SubmitRequest,
 };
 use ullage_model::wire::proof::{ProveReply, ProveRequest};
+use ullage_model::wire::scrub::{ScrubRequest, ScrubResponse};
 use ullage_model::wire::upkeep::{CompareReply, CompareRequest, OfferReply, OfferRequest, UpkeepReply};
 use ullage_vendor_agent::{self as agent, Agent, ChunkParts, HopReports, PeerSender};
 
@@ -89,6 +90,10 @@ impl MetadClient for DirectMetad {
 
     fn upkeep(&self) -> Answered<'_, UpkeepReply> {
         self.0.upkeep().boxed()
+    }
+
+    fn request_scrub(&self, request: ScrubRequest) -> Answered<'_, ScrubResponse> {
+        self.0.request_scrub(request).boxed()
     }
 
     fn backup(&self) -> Answered<'_, BackupBytes> {

@@ -58,6 +58,12 @@ pub trait AgentClient: Send + Sync + fmt::Debug {
     /// What a sign of life said of all vendors: where they are, among other things.
     fn learn(&self, _vendors: &[VendorInfo]) {}
 
+    /// Checks that `to` responds to a request within `timeout`, and returns the reason if it does not. `None` if the
+    /// vendor is not reached over a network.
+    fn ping(&self, _to: VendorId, _timeout: Duration) -> Option<BoxFuture<'static, Result<(), String>>> {
+        None
+    }
+
     /// Measures the path to `to`; `None` when there is nothing to be measured.
     fn probe(&self, _to: VendorId) -> Option<BoxFuture<'static, Result<Echo, ChunkRefusal>>> {
         None

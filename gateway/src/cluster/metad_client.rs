@@ -15,6 +15,8 @@ use ullage_model::wire::metad::{
     ProvisionalFat, Query, QueryReply, RenewSessionReply, RenewSessionRequest, ReportDamagedRequest,
     ReserveRequest, ResolveRequest, StatusReply, SubmitReply, SubmitRequest,
 };
+use ullage_model::wire::reachability::ReachabilityReport;
+use ullage_model::wire::scrub::{ScrubRequest, ScrubResponse};
 use ullage_model::wire::upkeep::UpkeepReply;
 
 /// What a call answers, later.
@@ -53,6 +55,12 @@ pub trait MetadClient: Send + Sync + fmt::Debug {
     fn members(&self, request: MembersRequest) -> Answered<'_, MembersReply>;
     /// How copies are kept up: chunks by how they do, vendors' plans, moves.
     fn upkeep(&self) -> Answered<'_, UpkeepReply>;
+    /// Starts a scrub of all devices of a vendor.
+    fn request_scrub(&self, request: ScrubRequest) -> Answered<'_, ScrubResponse>;
+    /// Reports which vendors this gateway can connect to. A gateway without a network has nothing to report.
+    fn report_reachability(&self, _report: ReachabilityReport) -> Answered<'_, ()> {
+        Box::pin(std::future::ready(Ok(())))
+    }
     /// Makes a one-time token with which a vendor joins.
     fn invite(&self, request: InviteRequest) -> Answered<'_, InviteReply>;
     /// A backup of the metadata. Any node that has caught up answers.

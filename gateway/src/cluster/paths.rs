@@ -188,6 +188,7 @@ struct Path {
     cooling_until: Duration,
     in_flight: u32,
     relay_trouble_until: Duration,
+    last_direct_transfer: Option<Duration>,
 }
 
 impl Path {
@@ -273,6 +274,7 @@ impl PathTable {
     pub fn succeeded(&self, vendor: VendorId, now: Duration, transfer: Transfer) {
         self.with(vendor, |path| {
             path.forgive(now);
+            path.last_direct_transfer = Some(now);
             let averages = path.way_mut(transfer.way);
             averages.add(transfer.took, now);
             if transfer.bytes >= THROUGHPUT_SAMPLE_BYTES {
@@ -280,6 +282,13 @@ impl PathTable {
                 averages.bytes_per_s.add(to_f64(transfer.bytes) / seconds);
             }
         });
+    }
+
+    /// When a transfer between this gateway and the vendor last succeeded.
+    #[must_use]
+    pub fn last_direct_transfer(&self, vendor: VendorId) -> Option<Duration> {
+        let paths = self.paths.lock().unwrap_or_else(PoisonError::into_inner);
+        paths.get(&vendor)?.last_direct_transfer
     }
 
     /// A transfer to a vendor by way of others succeeded. That says little about this gateway's own path to it, but

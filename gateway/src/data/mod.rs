@@ -8,5 +8,6 @@ mod object_keys;
 pub(crate) mod path_probes;
 pub mod proof;
 pub mod put;
+mod reachability;
 pub mod settings;
 pub mod store;

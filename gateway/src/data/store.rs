@@ -15,12 +15,12 @@ use crate::cluster::transfers::TransferSums;
 use crate::data::engine::Engine;
 use crate::data::get::hedge::Hedges;
 use crate::data::get::{self, FoundVersion, Lookup, Object, ObjectName};
-use crate::data::path_probes;
 use crate::data::put::finalize::Finish;
 use crate::data::put::plan::PutRequest;
 use crate::data::put::validate::VerifiedBatches;
 use crate::data::put::{PutError, Upload, put};
 use crate::data::settings::{SettingsCache, User};
+use crate::data::{path_probes, reachability};
 use crate::environment::{Clock, Randomness};
 use crate::error::Error;
 use crate::kek::Kek;
@@ -162,6 +162,7 @@ impl Store {
                 tokio::spawn(keeper.run()),
                 tokio::spawn(Engine::watch_memory(Arc::clone(&engine))),
                 tokio::spawn(path_probes::run(Arc::clone(&engine))),
+                tokio::spawn(reachability::run(Arc::clone(&engine))),
             ];
             Ok(Self {
                 engine,

@@ -46,6 +46,7 @@ use ullage_model::wire::metad::{
     ReportDamagedRequest, ReserveRequest, ResolveRequest, StatusReply, SubmitReply, SubmitRequest,
     VendorInfo,
 };
+use ullage_model::wire::scrub::{ScrubRequest, ScrubResponse};
 use ullage_model::wire::upkeep::{ScrubState, UpkeepReply, VendorUpkeep};
 
 pub const CLUSTER: ClusterId = ClusterId(77);
@@ -673,6 +674,10 @@ impl MetadClient for Metad {
             let pieces = ["what a node", " sends"].map(|piece| Ok(Bytes::from_static(piece.as_bytes())));
             Ok::<BackupBytes, _>(Box::pin(futures::stream::iter(pieces)))
         })
+    }
+
+    fn request_scrub(&self, _request: ScrubRequest) -> Answered<'_, ScrubResponse> {
+        Box::pin(std::future::ready(Ok(ScrubResponse::Unsupported)))
     }
 
     fn upkeep(&self) -> Answered<'_, UpkeepReply> {

@@ -13,6 +13,7 @@ use ullage_model::wire::metad::{
     QueryReply, RenewSessionReply, RenewSessionRequest, ReportDamagedRequest, ReserveRequest, ResolveRequest,
     StatusReply, SubmitReply, SubmitRequest,
 };
+use ullage_model::wire::scrub::{ScrubRequest, ScrubResponse};
 use ullage_model::wire::upkeep::UpkeepReply;
 
 /// The service itself, and that.
@@ -82,6 +83,10 @@ impl MetadClient for Told {
 
     fn upkeep(&self) -> Answered<'_, UpkeepReply> {
         self.0.upkeep()
+    }
+
+    fn request_scrub(&self, request: ScrubRequest) -> Answered<'_, ScrubResponse> {
+        self.0.request_scrub(request)
     }
 
     fn invite(&self, request: InviteRequest) -> Answered<'_, InviteReply> {

@@ -25,7 +25,7 @@ const BUSY_FOR: Duration = Duration::from_secs(40);
 /// A cluster whose vendors verify nothing by themselves, and are audited as many times a second.
 async fn audited(agents: usize, per_second: u32) -> anyhow::Result<Cluster> {
     let agent = AgentPlan {
-        settings: "scrub_rate = 0\n".to_owned(),
+        settings: "scrub_rate = 0\nurgent_scrub_rate = 0\n".to_owned(),
         ..AgentPlan::default()
     };
     let cluster = Cluster::start(Plan {

@@ -11,7 +11,9 @@ mod metadata;
 mod metric;
 mod monitor;
 mod nodes;
+mod reachability;
 mod scans;
+mod scrubs;
 mod services;
 mod state;
 mod text;
@@ -66,6 +68,8 @@ impl Metad {
         classes::check(&inputs, &mut findings)?;
         metadata::check(&inputs, &mut findings)?;
         vendors::check(&inputs, &mut findings)?;
+        reachability::check(&inputs, &mut findings);
+        scrubs::check(&inputs, &mut findings);
         services::check(&inputs, &mut findings)?;
         keep_free::check(&inputs, &mut findings);
         paused::check(&inputs, &mut findings)?;

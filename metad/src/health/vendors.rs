@@ -23,7 +23,7 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
             findings.push(about(row, Code::VendorDrained, "is drained and empty", next_step));
         } else if row.state == VendorState::Healthy {
             devices(row, findings);
-        } else {
+        } else if plan.given_up || super::reachability::verdict(inputs, row).is_none() {
             findings.push(offline(row, &plan, now));
         }
     }

@@ -20,7 +20,9 @@ use ullage_model::wire::metad::{
     QueryManyRequest, RenewSessionRequest, ReportDamagedRequest, ReserveRequest, ResolveRequest,
     SubmitManyReply, SubmitManyRequest, SubmitReply, SubmitRequest,
 };
+use ullage_model::wire::reachability::ReachabilityReport;
 use ullage_model::wire::routes;
+use ullage_model::wire::scrub::ScrubRequest;
 use ullage_transport::api::Api;
 use ullage_transport::identity::{Identity, Peer};
 
@@ -146,7 +148,27 @@ pub(super) fn add(api: Api<State>) -> Api<State> {
     let api = led(api, routes::UPKEEP, |metad, _acting, _nothing: Done| {
         async move { metad.upkeep().await }.boxed()
     });
-    answered_anywhere(members(api))
+    answered_anywhere(members(vendor_checks(api)))
+}
+
+/// Scrubs that the operator requests, and the gateways' reachability reports.
+fn vendor_checks(api: Api<State>) -> Api<State> {
+    let api = led(api, routes::SCRUB, |metad, _acting, request: ScrubRequest| {
+        async move { metad.request_scrub(request).await }.boxed()
+    });
+    led(
+        api,
+        routes::REACHABILITY,
+        |metad, acting, report: ReachabilityReport| {
+            async move {
+                metad
+                    .report_reachability(acting.gateway()?, report)
+                    .await
+                    .map(|()| Done)
+            }
+            .boxed()
+        },
+    )
 }
 
 /// A call that the leader answers.

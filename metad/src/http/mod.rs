@@ -63,6 +63,8 @@ pub const ROUTES: &[Route] = &[
     route(routes::MEMBERS, GATEWAYS, SMALL_CALL_BYTES),
     route(routes::INVITE, GATEWAYS, SMALL_CALL_BYTES),
     route(routes::UPKEEP, GATEWAYS, SMALL_CALL_BYTES),
+    route(routes::SCRUB, GATEWAYS, SMALL_CALL_BYTES),
+    route(routes::REACHABILITY, GATEWAYS, COMMAND_CALL_BYTES),
     route(routes::BACKUP, Callers::GATEWAY, SMALL_CALL_BYTES),
     route(routes::ENROL, Callers::ANYONE, VENDOR_CALL_BYTES),
     route(routes::JOIN, Callers::ANYONE, SMALL_CALL_BYTES),

@@ -8,5 +8,7 @@ pub(crate) mod free_space;
 pub(crate) mod leadership;
 pub mod leaving;
 pub mod moves;
+pub(crate) mod reachability;
 mod reserve;
+pub(crate) mod scrubs;
 pub mod soft_state;

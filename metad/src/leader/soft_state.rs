@@ -4,6 +4,8 @@
 
 use super::free_space::FreeSpace;
 use super::leaving::Leaving;
+use super::reachability::Reachability;
+use super::scrubs::Scrubs;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -68,6 +70,10 @@ pub struct SoftState {
     registering: Mutex<Vec<PublicKey>>,
     /// Vendors that were told to end.
     pub leaving: Leaving,
+    /// Scrub orders that vendors have not confirmed.
+    pub(crate) scrubs: Scrubs,
+    /// Which vendors the gateways can connect to.
+    pub(crate) reachability: Reachability,
     /// The space that vendors really have.
     pub(crate) space: FreeSpace,
 }
@@ -114,6 +120,7 @@ impl SoftState {
             scrubs: heartbeat.scrubs.clone(),
         };
         let before = lock(&self.vendors).insert(heartbeat.vendor, seen);
+        self.scrubs.heartbeat(heartbeat.vendor, &heartbeat.scrubs);
         before.is_some_and(|before| at.saturating_sub(before.at) < steady)
     }
 
@@ -153,6 +160,16 @@ impl SoftState {
     #[must_use]
     pub fn vendor(&self, vendor: VendorId) -> Option<Seen> {
         lock(&self.vendors).get(&vendor).cloned()
+    }
+
+    /// The last scrub report of each vendor whose release sends one.
+    #[must_use]
+    pub fn scrub_reports(&self) -> Vec<(VendorId, ScrubReport)> {
+        let vendors = lock(&self.vendors);
+        let reporting = vendors.iter().filter(|(_, seen)| seen.scrubs.rate.is_some());
+        reporting
+            .map(|(vendor, seen)| (*vendor, seen.scrubs.clone()))
+            .collect()
     }
 
     /// Vendors that want relief.

@@ -25,6 +25,7 @@ use ullage_model::wire::agent::{
 use ullage_model::wire::audit::ORDERS_MAX;
 use ullage_model::wire::chunk::{PublicKey, Signature};
 use ullage_model::wire::metad::MetadError;
+use ullage_model::wire::scrub::DAMAGED_PER_ORDER;
 use ullage_model::wire::upkeep::{CompareReply, CompareRequest};
 
 /// Leases whose close one reply asks to confirm.
@@ -58,7 +59,11 @@ impl Metad {
         let leadership = self.leading().await?;
         let _registering = leadership.soft.registering(key);
         let increase = self.price_increase(&key)?;
-        let vendor = match self.propose(command).await? {
+        let reply = match self.redundant_registration(&leadership, command)? {
+            Some(vendor) => Reply::Vendor(vendor),
+            None => self.propose(command).await?,
+        };
+        let vendor = match reply {
             Reply::Vendor(vendor) => {
                 leadership.soft.registered(vendor, self.clock().now());
                 super::prices::audit(increase, self.price_increase(&key)?);
@@ -103,6 +108,7 @@ impl Metad {
         let is_short = heartbeat.devices.iter().any(is_short);
         let stale = Duration::from_millis(self.config().stale_ms);
         let steady = leadership.soft.heard(&heartbeat, self.clock().now(), stale);
+        self.record_heartbeat_for_reachability(&leadership, vendor);
         let away = row.state != VendorState::Healthy;
         let mut all_taken = true;
         if let Some(devices) = self.devices_to_commit(&leadership, &row, &heartbeat)? {
@@ -110,7 +116,7 @@ impl Metad {
                 .take(vendor, Command::UpdateDevices { vendor, devices })
                 .await?;
         }
-        if away && steady {
+        if away && steady && !self.awaits_check(&leadership, &row)? {
             tracing::info!(%vendor, name = row.name, "a vendor is back");
             let state = VendorState::Healthy;
             all_taken &= self
@@ -378,7 +384,7 @@ impl Metad {
             audits: leadership.audits.orders(vendor),
             receipts: signed.into_iter().map(|(_, copy)| copy).collect(),
             findings: leadership.health.findings_about(vendor),
-            scrubs: Default::default(),
+            scrubs: leadership.soft.scrubs.orders(vendor),
         };
         Ok((reply, busy))
     }
@@ -443,6 +449,7 @@ fn check_report(heartbeat: &Heartbeat) -> Result<(), MetadError> {
         CommandOutcome::Erased { copies, .. } => copies.len(),
     };
     let relief = heartbeat.relief.as_ref().map_or(0, |relief| relief.copies.len());
+    let scrubs = &heartbeat.scrubs;
     let bounds = [
         ("devices", heartbeat.devices.len(), DEVICES_PER_VENDOR),
         ("file systems", heartbeat.disks.devices.len(), DEVICES_PER_VENDOR),
@@ -453,6 +460,9 @@ fn check_report(heartbeat: &Heartbeat) -> Result<(), MetadError> {
             COPIES_PER_REPORT,
         ),
         ("damaged copies", heartbeat.damaged.len(), COPIES_PER_REPORT),
+        ("running scrubs", scrubs.running.len(), DEVICES_PER_VENDOR),
+        ("completed scrubs", scrubs.completed.len(), DEVICES_PER_VENDOR),
+        ("scrub orders", scrubs.acknowledged.len(), DAMAGED_PER_ORDER),
         ("found copies", heartbeat.found.len(), COPIES_PER_REPORT),
         ("copies sent", heartbeat.sent.len(), 4 * SENDS_PER_REPLY),
         ("copies to be relieved of", relief, RELIEF_COPIES),

@@ -339,7 +339,11 @@ impl Metad {
             vendor,
             copies,
         } = request;
-        self.leading().await?;
+        let leadership = self.leading().await?;
+        // A copy that the vendor did not find was usually moved or deleted, and a scrub cannot find missing copies.
+        let corrupt = copies.iter().filter(|damaged| !damaged.lost);
+        let corrupt = corrupt.map(|damaged| damaged.copy);
+        leadership.soft.scrubs.damage_found(vendor, corrupt);
         tracing::warn!(%session, %vendor, copies = copies.len(), "a gateway found copies damaged");
         match self.propose(&Command::ReportDamaged { vendor, copies }).await? {
             Reply::Done => Ok(()),

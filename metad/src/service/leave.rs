@@ -42,7 +42,8 @@ impl Metad {
                 vendor: row.vendor,
                 name: row.name.clone(),
                 zone: zone.map(|(region, zone)| (region.to_owned(), zone.to_owned())),
-                silent: heard.is_none_or(|seen| now.saturating_sub(seen.at) > patience),
+                silent: heard.is_none_or(|seen| now.saturating_sub(seen.at) > patience)
+                    || leadership.soft.reachability.verdict(row).is_some(),
             }
         };
         let mut others = Vec::new();

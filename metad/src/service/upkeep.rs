@@ -69,7 +69,7 @@ impl Metad {
                 backup: query::backup_time(&rows)?,
                 health: Some(crate::health::bounded(self.evaluate_health(&leadership, &rows)?)),
                 space: leadership.soft.space.report(),
-                scrubs: Vec::new(),
+                scrubs: leadership.soft.scrub_reports(),
             })
         };
         read().map_err(unavailable)

@@ -71,11 +71,12 @@ impl Repeat {
             | routes::SESSION_END
             | routes::RESOLVE
             | routes::REPORT_DAMAGED
+            | routes::REACHABILITY
             | routes::INVITE
             | routes::ENROL
             | routes::REGISTER
             | routes::HEARTBEAT => Self::Idempotent,
-            routes::ALLOCATE | routes::ALLOCATE_RESERVED => Self::Slow,
+            routes::ALLOCATE | routes::ALLOCATE_RESERVED | routes::SCRUB => Self::Slow,
             _ => Self::Never,
         }
     }

@@ -10,6 +10,7 @@ pub mod members;
 pub mod metad;
 pub mod probe;
 pub mod proof;
+pub mod reachability;
 pub mod routes;
 pub mod scrub;
 pub mod upkeep;

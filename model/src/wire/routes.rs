@@ -46,6 +46,10 @@ pub const MEMBERS: &str = "/v1/members";
 pub const INVITE: &str = "/v1/invite";
 /// `Done` → `UpkeepReply`. Of the leader.
 pub const UPKEEP: &str = "/v1/upkeep";
+/// `ScrubRequest` → `ScrubResponse`.
+pub const SCRUB: &str = "/v1/scrub";
+/// `ReachabilityReport` → `Done`.
+pub const REACHABILITY: &str = "/v1/reachability";
 /// `Done` → a backup of the metadata, as docs/formats.md gives it, which streams.
 pub const BACKUP: &str = "/v1/backup";
 

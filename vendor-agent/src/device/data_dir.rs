@@ -10,6 +10,7 @@
 //! | `credentials` | JSON, mode 0600: what the vendor proves itself with to other services, see [`StoredCredentials`] |
 //! | `devices` | JSON: the path at which each device was last seen, in order of their ids |
 //! | `lost` | JSON: ids of the devices whose copies were reported lost and have not been reported found since |
+//! | `scrubs` | JSON: the urgent scrubs that have not ended, and the result of the last one that the operator requested |
 //! | `show` | socket, mode 0600, at which a running agent lists its local FAT |
 //! | `lock` | locked (flock) while an agent runs |
 //! | `index/` | the local FAT's index; may be deleted while no agent runs |
@@ -40,6 +41,7 @@ const CREDENTIALS: &str = "credentials";
 const KEY: &str = "key";
 const DEVICES: &str = "devices";
 const LOST: &str = "lost";
+const SCRUBS: &str = "scrubs";
 const INDEX: &str = "index";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -324,6 +326,22 @@ impl DataDir {
         write_json(&self.path.join(LOST), &all)?;
         self.lost = all;
         Ok(())
+    }
+
+    /// The saved state of urgent scrubs, if there is one.
+    ///
+    /// # Errors
+    /// When the file cannot be read.
+    pub(crate) fn scrubs<T: serde::de::DeserializeOwned>(&self) -> Result<Option<T>, AgentError> {
+        read_json(&self.path.join(SCRUBS))
+    }
+
+    /// Saves the state of urgent scrubs durably.
+    ///
+    /// # Errors
+    /// When the file cannot be written.
+    pub(crate) fn save_scrubs(&self, state: &impl Serialize) -> Result<(), AgentError> {
+        write_json(&self.path.join(SCRUBS), state)
     }
 
     /// What the vendor was given when it enrolled, if it has.

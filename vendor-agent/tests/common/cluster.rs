@@ -276,6 +276,7 @@ impl Cluster {
         config.listen = "127.0.0.1:0".to_owned();
         config.admin_listen = "127.0.0.1:0".to_owned();
         config.scrub_rate = 0;
+        config.urgent_scrub_rate = 0;
         config.lost_after_s = 0;
         config
     }

@@ -380,6 +380,7 @@ pub fn config(data: &Path, devices: usize) -> Config {
         .collect();
     let mut config = Config::new(data.join("agent"), "test".to_owned(), devices);
     config.scrub_rate = 0;
+    config.urgent_scrub_rate = 0;
     config.lost_after_s = 0;
     config
 }

@@ -74,6 +74,8 @@ impl AdminApi {
             Route::Vendors => json(&room::vendors(call, local_fats).await?),
             Route::RevokeVendor(vendor) => json(&members::revoke(call, vendor).await?),
             Route::TellVendor(vendor, word) => json(&upkeep::told(call, vendor, word).await?),
+            Route::Scrub(vendor) => json(&super::scrubs::show(call, vendor).await?),
+            Route::StartScrub(vendor) => json(&super::scrubs::start(call, vendor).await?),
             Route::Targets(route) => Box::pin(route.answer(call, &self.shared)).await,
             Route::Audits => json(&audits::list(call).await?),
             Route::Upkeep => json(&upkeep::upkeep(call).await?),

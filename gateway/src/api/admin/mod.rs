@@ -16,6 +16,7 @@ mod members;
 mod move_controls;
 mod past;
 mod rates;
+mod scrubs;
 mod summary;
 mod upgrade;
 mod upkeep;

@@ -105,6 +105,8 @@ pub(super) struct Vendor {
     vendor: u64,
     name: String,
     state: &'static str,
+    /// It sends heartbeats, but no gateway can connect to its address. `state` is then `stale` or `dead`.
+    pub(super) unreachable: bool,
     /// What is planned for it, in a word; `stay` if nothing is.
     plan: &'static str,
     /// The release of its agent; empty if it has not told.
@@ -171,6 +173,7 @@ impl Vendor {
                 VendorState::Revoked => "revoked",
             },
             plan,
+            unreachable: false,
             version: String::new(),
             leaving: None,
             address: row.characteristics.address,

@@ -14,11 +14,13 @@ use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
 use ullage_model::codec;
 use ullage_model::ids::{CopyId, DeviceId, VendorId};
 use ullage_model::limits::{COPIES_PER_BATCH, FRAME_BYTES, FRAME_TAG_BYTES};
 use ullage_model::wire::chunk::{ChunkHeader, ChunkRefusal, ListCopiesReply, ListCopiesRequest, ReadRequest};
-use ullage_model::wire::metad::VendorInfo;
+use ullage_model::wire::metad::{Done, VendorInfo};
+use ullage_model::wire::probe::ProbeCookie;
 use ullage_model::wire::proof::{ProveReply, ProveRequest};
 use ullage_model::wire::routes;
 use ullage_transport::client::{Answer, CallError, Client, Target};
@@ -149,6 +151,20 @@ impl AgentClient for NetworkAgents {
         let told: BTreeMap<VendorId, String> = told.collect();
         self.prober.keep(|vendor| told.contains_key(&vendor));
         *self.addresses.write().unwrap_or_else(PoisonError::into_inner) = told;
+    }
+
+    fn ping(&self, to: VendorId, timeout: Duration) -> Option<BoxFuture<'static, Result<(), String>>> {
+        let (target, client) = (self.target(to, LANE_CALLS)?, self.client.clone());
+        let ping = async move {
+            // Every release serves this route, and needs no disk for it.
+            let response: Result<ProbeCookie, CallError<ChunkRefusal>> =
+                client.call(&target, routes::PROBE_COOKIE, &Done, timeout).await;
+            match response {
+                Err(CallError::NotSent { reason, .. } | CallError::Unknown { reason, .. }) => Err(reason),
+                Ok(_) | Err(CallError::Status { .. } | CallError::Application(_)) => Ok(()),
+            }
+        };
+        Some(ping.boxed())
     }
 
     fn probe(&self, to: VendorId) -> Option<BoxFuture<'static, Result<Echo, ChunkRefusal>>> {

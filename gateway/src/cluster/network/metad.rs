@@ -22,7 +22,9 @@ use ullage_model::wire::metad::{
     RenewSessionReply, RenewSessionRequest, ReportDamagedRequest, ReserveRequest, ResolveRequest,
     StatusReply, SubmitManyReply, SubmitManyRequest, SubmitReply, SubmitRequest, Submitted,
 };
+use ullage_model::wire::reachability::ReachabilityReport;
 use ullage_model::wire::routes;
+use ullage_model::wire::scrub::{ScrubRequest, ScrubResponse};
 use ullage_model::wire::upkeep::UpkeepReply;
 use ullage_transport::client::Client;
 use ullage_transport::metad_nodes::MetadNodes;
@@ -286,6 +288,19 @@ impl MetadClient for NetworkMetad {
 
     fn upkeep(&self) -> Answered<'_, UpkeepReply> {
         async move { self.ask(routes::UPKEEP, &Done, METAD_PATIENCE).await }.boxed()
+    }
+
+    fn request_scrub(&self, request: ScrubRequest) -> Answered<'_, ScrubResponse> {
+        // The leader waits for the vendor's confirmation.
+        async move { self.ask(routes::SCRUB, &request, METAD_PATIENCE_ALLOCATE).await }.boxed()
+    }
+
+    fn report_reachability(&self, report: ReachabilityReport) -> Answered<'_, ()> {
+        async move {
+            let Done = self.ask(routes::REACHABILITY, &report, METAD_PATIENCE).await?;
+            Ok(())
+        }
+        .boxed()
     }
 
     fn invite(&self, request: InviteRequest) -> Answered<'_, InviteReply> {

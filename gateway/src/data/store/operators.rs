@@ -19,6 +19,7 @@ use ullage_model::rejection::Rejection;
 use ullage_model::wire::enrol::{InviteRequest, JoinToken};
 use ullage_model::wire::members::{MembersReply, MembersRequest};
 use ullage_model::wire::metad::{Answer, Query, StatusReply, UserObjectsAfter, WhatIf, WouldBe};
+use ullage_model::wire::scrub::{ScrubRequest, ScrubResponse};
 use ullage_model::wire::upkeep::UpkeepReply;
 
 /// A page of objects: (bucket name, key, version), and where to go on.
@@ -278,6 +279,15 @@ impl Store {
     /// When the metadata service does not answer.
     pub async fn upkeep(&self) -> Result<UpkeepReply, Error> {
         Ok(self.engine.context.metad.upkeep().await?)
+    }
+
+    /// Starts a scrub of all devices of `vendor`.
+    ///
+    /// # Errors
+    /// When the vendor is unknown or revoked, or the metadata service does not respond.
+    pub async fn request_scrub(&self, vendor: VendorId) -> Result<ScrubResponse, Error> {
+        let metad = &self.engine.context.metad;
+        Ok(metad.request_scrub(ScrubRequest { vendor }).await?)
     }
 
     /// A backup of the metadata: see [`BackupBytes`].

@@ -34,6 +34,9 @@ impl Duty for Audits {
                 copy,
                 outcome,
             } = done;
+            if outcome == AuditOutcome::Wrong {
+                turn.leadership.soft.scrubs.damage_found(vendor, [copy]);
+            }
             return Ok(Next::Propose(Command::NoteAudit {
                 vendor,
                 copy,

@@ -35,7 +35,10 @@ impl Duty for SilentVendors {
                 .soft
                 .vendor(vendor)
                 .map_or(since, |seen| seen.at.max(since));
-            let silence = now.saturating_sub(heard);
+            // An unreachable vendor is as useless as a silent one, so it goes through the same states.
+            let unreachable = turn.leadership.soft.reachability.evaluate(&row, now);
+            let unreachable = unreachable.map_or(Duration::ZERO, |verdict| verdict.duration(now).max(stale));
+            let silence = now.saturating_sub(heard).max(unreachable);
             let becomes = match row.state {
                 VendorState::Healthy | VendorState::Stale if silence >= dead => VendorState::Dead,
                 VendorState::Healthy if silence >= stale => VendorState::Stale,

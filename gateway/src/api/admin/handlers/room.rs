@@ -10,6 +10,7 @@ use crate::cluster::local_fats::LocalFats;
 use futures::StreamExt as _;
 use ullage_model::admin::prices::IncreaseState;
 use ullage_model::fat::rows::VendorState;
+use ullage_model::health::Code;
 
 /// Vendors asked at once for the places of their devices.
 const VENDORS_ASKED: usize = 32;
@@ -41,7 +42,10 @@ pub(super) async fn status(call: &Call, s3: Option<String>) -> Result<Status> {
 pub(super) async fn vendors(call: &Call, local_fats: &dyn LocalFats) -> Result<Vec<Vendor>> {
     let rows = call.store.vendors().await?.into_iter();
     let upkeep = call.store.upkeep().await;
-    let (plans, space) = upkeep.map(|it| (it.vendors, it.space)).unwrap_or_default();
+    let (plans, space, health) = upkeep
+        .map(|it| (it.vendors, it.space, it.health))
+        .unwrap_or_default();
+    let findings = &health.unwrap_or_default().findings;
     let space = &space;
     let (plans, now) = (&plans, call.store.status().await?.cluster_time);
     let increases = &call.store.prices().await?.increases;
@@ -59,8 +63,13 @@ pub(super) async fn vendors(call: &Call, local_fats: &dyn LocalFats) -> Result<V
             _ => &[],
         };
         let increase = increases.iter().find(|it| it.vendor == row.vendor);
+        let mut about_vendor = findings
+            .iter()
+            .filter(|it| it.subject.vendor() == Some(row.vendor));
+        let unreachable = about_vendor.any(|it| it.is(Code::VendorUnreachable));
         let mut vendor = Vendor::new(row, rooms, &paths, plan);
         vendor.show_space(reported);
+        vendor.unreachable = unreachable;
         match increase {
             Some(it) if it.state == IncreaseState::Pending => vendor.requested_price = Some(it.requested),
             accepted => vendor.previous_price = accepted.map(|it| it.previous),

@@ -15,6 +15,8 @@ pub(in crate::api::admin) enum Route {
     Vendors,
     RevokeVendor(VendorId),
     TellVendor(VendorId, Word),
+    Scrub(VendorId),
+    StartScrub(VendorId),
     Upkeep,
     MoveControl(MoveKind),
     ChangeMoveControl(MoveKind),
@@ -89,6 +91,8 @@ pub const ROUTES: &[(&str, &str)] = &[
     ("POST", "/v1/vendors/{}/cancel"),
     ("POST", "/v1/vendors/{}/maintenance"),
     ("POST", "/v1/vendors/{}/remove"),
+    ("GET", "/v1/vendors/{}/scrub"),
+    ("POST", "/v1/vendors/{}/scrub"),
     ("GET", "/v1/upkeep"),
     ("GET", "/v1/repair"),
     ("PUT", "/v1/repair"),
@@ -178,6 +182,8 @@ impl Route {
             Self::TellVendor(_, Word::Cancel) => ("POST", "/v1/vendors/{}/cancel"),
             Self::TellVendor(_, Word::Maintenance) => ("POST", "/v1/vendors/{}/maintenance"),
             Self::TellVendor(_, Word::Remove) => ("POST", "/v1/vendors/{}/remove"),
+            Self::Scrub(_) => ("GET", "/v1/vendors/{}/scrub"),
+            Self::StartScrub(_) => ("POST", "/v1/vendors/{}/scrub"),
             Self::Upkeep => ("GET", "/v1/upkeep"),
             Self::MoveControl(MoveKind::Repair) => ("GET", "/v1/repair"),
             Self::ChangeMoveControl(MoveKind::Repair) => ("PUT", "/v1/repair"),
@@ -265,6 +271,10 @@ pub(in crate::api::admin) fn route(
         ("vendors", of) if of.ends_with("/revoke") => {
             Route::RevokeVendor(vendor(of.trim_end_matches("/revoke"))?)
         }
+        ("vendors", of) if of.ends_with("/scrub") => match vendor(of.trim_end_matches("/scrub"))? {
+            vendor if method == Method::POST => Route::StartScrub(vendor),
+            vendor => Route::Scrub(vendor),
+        },
         ("vendors", of) if told_of(of).is_some() => match told_of(of) {
             Some((id, word)) => Route::TellVendor(vendor(id)?, word),
             None => return Err(no_route()),

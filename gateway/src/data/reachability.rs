@@ -1,0 +1,128 @@
+//! Checks whether this gateway can connect to each vendor, and reports the results to the leader, which decides whether
+//! a vendor is unreachable.
+//!
+//! Path probes cannot serve for this: they are datagrams, which may pass where TCP is filtered, and they skip dead
+//! vendors, which must be checked so that they can return.
+
+use crate::data::engine::Engine;
+use futures::StreamExt as _;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::time::{Instant, sleep, sleep_until};
+use ullage_model::ids::VendorId;
+use ullage_model::wire::reachability::{
+    FailedChecks, REACHABILITY_LEVEL, ReachabilityReport, expects_connections,
+};
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(3);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+/// A check that overran its timeout by this much shows that the gateway itself was starved of CPU, and is not counted.
+const STARVED_AFTER: Duration = Duration::from_secs(1);
+const CHECKS_IN_FLIGHT: usize = 64;
+const REPORT_INTERVAL: Duration = Duration::from_secs(2);
+/// Characters of an error that are reported.
+const ERROR_LENGTH_MAX: usize = 120;
+
+/// Consecutive failures of one vendor's checks.
+struct Failures {
+    first_started: Instant,
+    last_ended: Instant,
+    error: String,
+}
+
+/// By vendor: the address that was checked, and the failures since the last success.
+type Results = BTreeMap<VendorId, (String, Option<Failures>)>;
+
+fn lock(results: &Mutex<Results>) -> MutexGuard<'_, Results> {
+    results.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Checks and reports until it is dropped.
+pub async fn run(engine: Arc<Engine>) {
+    let results = Mutex::default();
+    futures::future::join(
+        keep_checking(&engine, &results),
+        keep_reporting(&engine, &results),
+    )
+    .await;
+}
+
+async fn keep_checking(engine: &Engine, results: &Mutex<Results>) {
+    loop {
+        let next_round = Instant::now() + CHECK_INTERVAL;
+        let vendors = vendors_to_check(engine);
+        lock(results).retain(|vendor, (address, _)| vendors.get(vendor) == Some(&*address));
+        futures::stream::iter(vendors)
+            .for_each_concurrent(CHECKS_IN_FLIGHT, |(vendor, address)| {
+                check(engine, results, vendor, address)
+            })
+            .await;
+        sleep_until(next_round).await;
+    }
+}
+
+fn vendors_to_check(engine: &Engine) -> BTreeMap<VendorId, String> {
+    let view = engine.keeper.session().view();
+    let rows = view.vendors.values().map(|info| &info.row);
+    rows.filter(|row| view.format_level >= REACHABILITY_LEVEL && expects_connections(row))
+        .map(|row| (row.vendor, row.characteristics.address.clone()))
+        .collect()
+}
+
+async fn check(engine: &Engine, results: &Mutex<Results>, vendor: VendorId, address: String) {
+    let context = &engine.context;
+    let Some(ping) = context.agents.ping(vendor, CHECK_TIMEOUT) else {
+        return;
+    };
+    let has_recent_transfer = || {
+        let transferred = context.paths.last_direct_transfer(vendor);
+        transferred.is_some_and(|at| context.clock.monotonic().saturating_sub(at) < CHECK_INTERVAL)
+    };
+    let started = Instant::now();
+    let result = if has_recent_transfer() { Ok(()) } else { ping.await };
+    let mut results = lock(results);
+    let failures = match result {
+        Err(_) if started.elapsed() > CHECK_TIMEOUT + STARVED_AFTER => return,
+        Err(error) if !has_recent_transfer() => {
+            let earlier = results.get(&vendor).and_then(|(_, failures)| failures.as_ref());
+            Some(Failures {
+                first_started: earlier.map_or(started, |earlier| earlier.first_started),
+                last_ended: Instant::now(),
+                error: error.chars().take(ERROR_LENGTH_MAX).collect(),
+            })
+        }
+        _ => None,
+    };
+    results.insert(vendor, (address, failures));
+}
+
+async fn keep_reporting(engine: &Engine, results: &Mutex<Results>) {
+    loop {
+        sleep(REPORT_INTERVAL).await;
+        let report = report(&lock(results));
+        if report != ReachabilityReport::default()
+            && let Err(error) = engine.context.metad.report_reachability(report).await
+        {
+            tracing::debug!(%error, "cannot report which vendors are reachable");
+        }
+    }
+}
+
+fn report(results: &Results) -> ReachabilityReport {
+    let ms_since = |time: Instant| u64::try_from(time.elapsed().as_millis()).unwrap_or(u64::MAX);
+    let mut report = ReachabilityReport::default();
+    for (&vendor, (address, failures)) in results {
+        match failures {
+            None => report.reached.push(vendor),
+            Some(failures) => report.failed.push(FailedChecks {
+                vendor,
+                address: address.clone(),
+                first_ago_ms: ms_since(failures.first_started),
+                last_ago_ms: ms_since(failures.last_ended),
+                error: failures.error.clone(),
+            }),
+        }
+    }
+    report
+}

@@ -1,0 +1,39 @@
+//! Vendors that send heartbeats, but to which no gateway can connect.
+
+use super::Inputs;
+use crate::leader::reachability::Unreachable;
+use std::time::Duration;
+use ullage_model::fat::rows::VendorRow;
+use ullage_model::health::{Code, Finding, Subject};
+use ullage_model::store::Read;
+
+/// The verdict on a vendor that is unreachable and still sends heartbeats. Without heartbeats it is simply offline.
+pub(super) fn verdict(inputs: &Inputs<'_, impl Read>, row: &VendorRow) -> Option<Unreachable> {
+    let soft = &inputs.leadership.soft;
+    let verdict = soft.reachability.verdict(row)?;
+    let silence = inputs
+        .metad
+        .clock()
+        .now()
+        .saturating_sub(soft.vendor(row.vendor)?.at);
+    (silence < Duration::from_millis(inputs.metad.config().stale_ms)).then_some(verdict)
+}
+
+pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) {
+    for (row, _) in inputs.vendors {
+        let Some(Unreachable { error, .. }) = verdict(inputs, row) else {
+            continue;
+        };
+        let (name, address) = (&row.name, &row.characteristics.address);
+        findings.push(Finding::new(
+            Code::VendorUnreachable,
+            Subject::Vendor(row.vendor, name.clone()),
+            format!("vendor {name} sends heartbeats, but no gateway can connect to it at {address}: {error}"),
+            format!(
+                "Allow TCP connections from gateways and other vendors to {address}, or correct the `advertise` setting of \
+                 {name}. Until then it is treated as offline: it gets no new data, and its chunks are eventually \
+                 re-replicated."
+            ),
+        ));
+    }
+}

@@ -1,0 +1,299 @@
+//! Which vendors send heartbeats although no gateway can connect to them.
+//!
+//! A vendor is declared unreachable when every gateway that reports on it has failed for [`FAILING_FOR`] while its
+//! heartbeats arrived. Failures during a restart or a pause of the vendor therefore do not count, and one gateway with a
+//! broken network cannot take a vendor out of service. A gateway that reaches none of several vendors is ignored. Only a
+//! successful check or another address ends the verdict.
+//!
+//! The verdict is not replicated. Its effect, the vendor's state in the FAT, is. A new leader does not know why a vendor
+//! is stale or dead, so it leaves that state alone while the gateways report failures, until one has reached the vendor.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use ullage_model::fat::rows::VendorRow;
+use ullage_model::ids::VendorId;
+use ullage_model::wire::reachability::{FailedChecks, ReachabilityReport, expects_connections};
+
+const FAILING_FOR: Duration = Duration::from_secs(10);
+/// A gateway that has not reported for this long no longer counts. Gateways report every 2 s.
+const REPORT_TTL: Duration = Duration::from_secs(15);
+
+#[derive(Debug)]
+struct Report {
+    received: Duration,
+    reached: BTreeSet<VendorId>,
+    failed: BTreeMap<VendorId, FailedChecks>,
+}
+
+/// That a vendor is unreachable, and why.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Unreachable {
+    address: String,
+    /// The error of one gateway.
+    pub(crate) error: String,
+    declared: Duration,
+    /// How long all gateways had been failing at that time. It may go back to before this node started.
+    failed_before: Duration,
+}
+
+impl Unreachable {
+    /// How long no gateway has reached the vendor.
+    pub(crate) fn duration(&self, now: Duration) -> Duration {
+        self.failed_before + now.saturating_sub(self.declared)
+    }
+}
+
+#[derive(Debug, Default)]
+struct Vendor {
+    /// The first and the last of the heartbeats that arrived without a gap.
+    heartbeats: Option<(Duration, Duration)>,
+    /// A gateway has reached it during this leadership.
+    reached: bool,
+    verdict: Option<Unreachable>,
+}
+
+#[derive(Debug, Default)]
+struct Inner {
+    /// By the gateway's instance number.
+    reports: BTreeMap<u64, Report>,
+    vendors: BTreeMap<VendorId, Vendor>,
+}
+
+/// What the gateways currently report about one vendor.
+enum Checks<'a> {
+    Unknown,
+    Reached,
+    /// The failures, each with the time at which it was received.
+    Failed(Vec<(Duration, &'a FailedChecks)>),
+}
+
+impl Inner {
+    fn checks(&self, row: &VendorRow, now: Duration) -> Checks<'_> {
+        let mut failures = Vec::new();
+        let reports = self.reports.values();
+        for report in reports.filter(|report| now.saturating_sub(report.received) < REPORT_TTL) {
+            if report.reached.contains(&row.vendor) {
+                return Checks::Reached;
+            }
+            let failed = report.failed.get(&row.vendor);
+            let failed = failed.filter(|failed| failed.address == row.characteristics.address);
+            let is_isolated = report.reached.is_empty() && report.failed.len() > 1;
+            if let Some(failed) = failed.filter(|_| !is_isolated) {
+                failures.push((report.received, failed));
+            }
+        }
+        match failures.is_empty() {
+            true => Checks::Unknown,
+            false => Checks::Failed(failures),
+        }
+    }
+
+    fn verdict(&self, row: &VendorRow) -> Option<&Unreachable> {
+        let verdict = self.vendors.get(&row.vendor)?.verdict.as_ref();
+        verdict.filter(|verdict| expects_connections(row) && verdict.address == row.characteristics.address)
+    }
+
+    fn new_verdict(&self, row: &VendorRow, now: Duration) -> Option<Unreachable> {
+        let (first_heartbeat, last_heartbeat) = self.vendors.get(&row.vendor)?.heartbeats?;
+        let Checks::Failed(failures) = self.checks(row, now) else {
+            return None;
+        };
+        let mut failed_before = Duration::MAX;
+        for (received, failed) in &failures {
+            let first_ago = Duration::from_millis(failed.first_ago_ms);
+            let from = received.saturating_sub(first_ago).max(first_heartbeat);
+            let until = received.saturating_sub(Duration::from_millis(failed.last_ago_ms));
+            if until.min(last_heartbeat).saturating_sub(from) < FAILING_FOR {
+                return None;
+            }
+            failed_before = failed_before.min(first_ago + now.saturating_sub(*received));
+        }
+        Some(Unreachable {
+            address: row.characteristics.address.clone(),
+            error: failures.first()?.1.error.clone(),
+            declared: now,
+            failed_before,
+        })
+    }
+}
+
+/// The gateways' reports and the verdicts of one leadership. Times are by the leader's monotonic clock.
+#[derive(Debug, Default)]
+pub(crate) struct Reachability(Mutex<Inner>);
+
+impl Reachability {
+    fn lock(&self) -> MutexGuard<'_, Inner> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records a heartbeat. After a gap of `gap`, earlier failures no longer count.
+    pub(crate) fn heartbeat(&self, vendor: VendorId, now: Duration, gap: Duration) {
+        let mut inner = self.lock();
+        let heartbeats = &mut inner.vendors.entry(vendor).or_default().heartbeats;
+        let unbroken = heartbeats.filter(|(_, last)| now.saturating_sub(*last) < gap);
+        *heartbeats = Some((unbroken.map_or(now, |(first, _)| first), now));
+    }
+
+    /// Records the report of `gateway`, and ends the verdicts on the vendors that it reached.
+    pub(crate) fn report(&self, gateway: u64, report: ReachabilityReport, now: Duration) {
+        let mut inner = self.lock();
+        for vendor in &report.reached {
+            if let Some(known) = inner.vendors.get_mut(vendor) {
+                known.reached = true;
+                if known.verdict.take().is_some() {
+                    tracing::info!(%vendor, "vendor is reachable again");
+                }
+            }
+        }
+        let failed = report.failed.into_iter().map(|failed| (failed.vendor, failed));
+        let report = Report {
+            received: now,
+            reached: report.reached.into_iter().collect(),
+            failed: failed.collect(),
+        };
+        let reports = &mut inner.reports;
+        reports.retain(|_, report| now.saturating_sub(report.received) < REPORT_TTL);
+        reports.insert(gateway, report);
+    }
+
+    /// Declares the vendor unreachable if the reports justify it, and returns the verdict.
+    pub(crate) fn evaluate(&self, row: &VendorRow, now: Duration) -> Option<Unreachable> {
+        let mut inner = self.lock();
+        if let Some(verdict) = inner.verdict(row) {
+            return Some(verdict.clone());
+        }
+        let verdict = inner.new_verdict(row, now).filter(|_| expects_connections(row));
+        if let Some(Unreachable { address, error, .. }) = &verdict {
+            tracing::warn!(vendor = %row.vendor, address, error, "vendor sends heartbeats, but no gateway can connect to it");
+        }
+        inner.vendors.get_mut(&row.vendor)?.verdict.clone_from(&verdict);
+        verdict
+    }
+
+    /// The verdict on the vendor, if it is unreachable.
+    pub(crate) fn verdict(&self, row: &VendorRow) -> Option<Unreachable> {
+        self.lock().verdict(row).cloned()
+    }
+
+    /// Whether a vendor that is stale or dead must stay so although it is running. `awaits_reports` is true while
+    /// gateways may not have found this leader yet.
+    pub(crate) fn blocks_return(&self, row: &VendorRow, now: Duration, awaits_reports: bool) -> bool {
+        let inner = self.lock();
+        if inner.verdict(row).is_some() {
+            return true;
+        }
+        let was_reached = inner.vendors.get(&row.vendor).is_some_and(|known| known.reached);
+        match inner.checks(row, now) {
+            _ if was_reached || !expects_connections(row) => false,
+            Checks::Reached => false,
+            Checks::Failed(_) => true,
+            Checks::Unknown => awaits_reports,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ullage_model::cluster_time::ClusterTime;
+    use ullage_model::fat::rows::VendorState;
+    use ullage_model::wire::agent::Characteristics;
+    use ullage_model::wire::chunk::PublicKey;
+
+    const VENDOR: VendorId = VendorId(1);
+
+    fn at(seconds: u64) -> Duration {
+        Duration::from_secs(seconds)
+    }
+
+    fn row(address: &str) -> VendorRow {
+        VendorRow {
+            vendor: VENDOR,
+            name: "v1".to_owned(),
+            public_key: PublicKey([0; 32]),
+            characteristics: Characteristics {
+                address: address.to_owned(),
+                ..Characteristics::default()
+            },
+            devices: Vec::new(),
+            state: VendorState::Stale,
+            registered: ClusterTime(0),
+        }
+    }
+
+    fn report(reached: &[u64], failed: &[u64], seconds: u64) -> ReachabilityReport {
+        let failed = failed.iter().map(|vendor| FailedChecks {
+            vendor: VendorId(*vendor),
+            address: "a:1".to_owned(),
+            first_ago_ms: seconds * 1000,
+            last_ago_ms: 0,
+            error: "refused".to_owned(),
+        });
+        ReachabilityReport {
+            reached: reached.iter().copied().map(VendorId).collect(),
+            failed: failed.collect(),
+        }
+    }
+
+    /// A leader that received heartbeats in `seconds`, and `reports` at second 100.
+    fn leader(seconds: impl IntoIterator<Item = u64>, reports: &[ReachabilityReport]) -> Reachability {
+        let leader = Reachability::default();
+        for second in seconds {
+            leader.heartbeat(VENDOR, at(second), at(5));
+        }
+        for (gateway, report) in (1..).zip(reports) {
+            leader.report(gateway, report.clone(), at(100));
+        }
+        leader
+    }
+
+    fn is_declared(leader: &Reachability) -> bool {
+        leader.evaluate(&row("a:1"), at(100)).is_some()
+    }
+
+    #[test]
+    fn all_gateways_that_are_believed_must_have_failed_for_long_enough() {
+        let failing = report(&[2], &[1], 10);
+        for (other, expected) in [
+            (report(&[2], &[1], 30), true),
+            (report(&[2], &[1], 9), false),
+            (report(&[1, 2], &[], 0), false),
+            (report(&[], &[1, 2], 1), true),
+        ] {
+            let leader = leader(0..=100, &[failing.clone(), other.clone()]);
+            assert_eq!(is_declared(&leader), expected, "{other:?}");
+        }
+        assert!(!is_declared(&leader(0..=100, &[report(&[], &[1, 2], 60)])));
+        assert!(is_declared(&leader(0..=100, &[report(&[], &[1], 60)])));
+    }
+
+    #[test]
+    fn failures_count_only_while_heartbeats_arrive() {
+        let reports = [report(&[2], &[1], 60)];
+        assert!(!is_declared(&leader(0..=45, &reports)), "it has stopped");
+        let paused = (0..=40).chain(95..=100);
+        assert!(!is_declared(&leader(paused, &reports)), "it has just returned");
+    }
+
+    #[test]
+    fn only_a_successful_check_or_another_address_ends_the_verdict() {
+        let leader = leader(90..=100, &[report(&[2], &[1], 500)]);
+        assert!(is_declared(&leader));
+        let verdict = leader.evaluate(&row("a:1"), at(200));
+        assert_eq!(verdict.map(|verdict| verdict.duration(at(200))), Some(at(600)));
+        assert!(leader.blocks_return(&row("a:1"), at(200), false));
+        assert!(!leader.blocks_return(&row("a:2"), at(200), false));
+        leader.report(9, report(&[1], &[], 0), at(200));
+        assert!(!leader.blocks_return(&row("a:1"), at(200), true));
+    }
+
+    #[test]
+    fn a_new_leader_waits_for_a_successful_check() {
+        let blocks =
+            |reports: &[_], awaits| leader([100], reports).blocks_return(&row("a:1"), at(100), awaits);
+        assert!(blocks(&[], true) && !blocks(&[], false));
+        assert!(blocks(&[report(&[2], &[1], 0)], false));
+        assert!(!blocks(&[report(&[1], &[], 0)], true));
+    }
+}

@@ -1,0 +1,96 @@
+//! Scrub orders that vendors have not confirmed yet. A vendor saves an order before it confirms it, so the leader needs
+//! to remember one only for about one heartbeat.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use ullage_model::ids::{CopyId, VendorId};
+use ullage_model::wire::scrub::{DAMAGED_PER_ORDER, ScrubOrders, ScrubReport};
+
+#[derive(Debug, Default)]
+struct Vendor {
+    orders: ScrubOrders,
+    /// The rate and the request number in its last heartbeat, if this leader has received one.
+    reported: Option<(Option<u64>, u64)>,
+}
+
+/// The scrub orders of one leadership.
+#[derive(Debug, Default)]
+pub(crate) struct Scrubs(Mutex<BTreeMap<VendorId, Vendor>>);
+
+impl Scrubs {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<VendorId, Vendor>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Orders a scrub of the devices that store `copies`. The vendor ignores copies that were moved or deleted.
+    pub(crate) fn damage_found(&self, vendor: VendorId, copies: impl IntoIterator<Item = CopyId>) {
+        let mut vendors = self.lock();
+        let damaged = &mut vendors.entry(vendor).or_default().orders.damaged;
+        for copy in copies {
+            if damaged.len() < DAMAGED_PER_ORDER && !damaged.contains(&copy) {
+                damaged.push(copy);
+            }
+        }
+    }
+
+    /// Orders a scrub of all devices, and returns a request number that the vendor has not seen yet.
+    pub(crate) fn request(&self, vendor: VendorId) -> u64 {
+        let mut vendors = self.lock();
+        let known = vendors.entry(vendor).or_default();
+        let accepted = known.reported.map_or(0, |(_, request)| request);
+        known.orders.request = known.orders.request.max(accepted).saturating_add(1);
+        known.orders.request
+    }
+
+    /// [`ScrubReport::rate`] and [`ScrubReport::request`] of the vendor's last heartbeat.
+    pub(crate) fn reported(&self, vendor: VendorId) -> Option<(Option<u64>, u64)> {
+        self.lock().get(&vendor)?.reported
+    }
+
+    /// Drops the orders that `report` confirms, and all orders if the vendor runs no urgent scrubs.
+    pub(crate) fn heartbeat(&self, vendor: VendorId, report: &ScrubReport) {
+        let mut vendors = self.lock();
+        let known = vendors.entry(vendor).or_default();
+        known.reported = Some((report.rate, report.request));
+        let orders = &mut known.orders;
+        orders.damaged.retain(|copy| !report.acknowledged.contains(copy));
+        if report.request >= orders.request {
+            orders.request = 0;
+        }
+        if report.rate.unwrap_or(0) == 0 {
+            *orders = ScrubOrders::default();
+        }
+    }
+
+    /// The orders for a heartbeat response.
+    pub(crate) fn orders(&self, vendor: VendorId) -> ScrubOrders {
+        let vendors = self.lock();
+        let known = vendors.get(&vendor);
+        known.map(|known| known.orders.clone()).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn orders_are_repeated_until_the_vendor_confirms_them() {
+        let (scrubs, vendor, copy) = (Scrubs::default(), VendorId(1), CopyId::default());
+        let mut report = ScrubReport {
+            rate: Some(1),
+            request: 7,
+            ..ScrubReport::default()
+        };
+        scrubs.heartbeat(vendor, &report);
+        scrubs.damage_found(vendor, [copy, copy]);
+        assert_eq!((scrubs.request(vendor), scrubs.request(vendor)), (8, 9));
+        report.request = 8;
+        scrubs.heartbeat(vendor, &report);
+        let orders = scrubs.orders(vendor);
+        assert_eq!((orders.request, orders.damaged), (9, vec![copy]));
+        (report.request, report.acknowledged) = (9, vec![copy]);
+        scrubs.heartbeat(vendor, &report);
+        assert_eq!(scrubs.orders(vendor), ScrubOrders::default());
+    }
+}

@@ -1,0 +1,92 @@
+//! The gateways' reports on which vendors they can connect to, and what follows for heartbeats and registrations.
+
+use super::{Metad, unavailable};
+use crate::leader::leadership::Leadership;
+use std::time::Duration;
+use ullage_model::admin::prices::{self, IncreaseState};
+use ullage_model::command::Command;
+use ullage_model::fat::query;
+use ullage_model::fat::rows::{SessionState, VendorRow, VendorState};
+use ullage_model::ids::VendorId;
+use ullage_model::limits::MOVER_INSTANCE;
+use ullage_model::store::StoreError;
+use ullage_model::wire::metad::MetadError;
+use ullage_model::wire::reachability::{REACHABILITY_LEVEL, ReachabilityReport};
+
+/// How long a new leader waits for the first reports before it lets a stale or dead vendor return without a check.
+const FIRST_REPORTS_TIMEOUT: Duration = Duration::from_secs(10);
+/// The shortest pause between heartbeats that counts as an interruption.
+const HEARTBEAT_GAP_MIN: Duration = Duration::from_secs(5);
+
+impl Metad {
+    /// Records which vendors the gateway with the instance number `gateway` can connect to.
+    ///
+    /// # Errors
+    /// When this node does not lead.
+    pub async fn report_reachability(
+        &self,
+        gateway: u64,
+        report: ReachabilityReport,
+    ) -> Result<(), MetadError> {
+        let leadership = self.leading().await?;
+        let reachability = &leadership.soft.reachability;
+        reachability.report(gateway, report, self.clock().now());
+        Ok(())
+    }
+
+    pub(super) fn record_heartbeat_for_reachability(&self, leadership: &Leadership, vendor: VendorId) {
+        let gap = Duration::from_millis(self.config().heartbeat_ms.saturating_mul(3));
+        let reachability = &leadership.soft.reachability;
+        reachability.heartbeat(vendor, self.clock().now(), gap.max(HEARTBEAT_GAP_MIN));
+    }
+
+    /// Whether the vendor is stale or dead, and must stay so until a gateway has reached it.
+    pub(super) fn awaits_check(&self, leadership: &Leadership, row: &VendorRow) -> Result<bool, MetadError> {
+        if !matches!(row.state, VendorState::Stale | VendorState::Dead) {
+            return Ok(false);
+        }
+        let now = self.clock().now();
+        let awaits_reports = now.saturating_sub(leadership.since) < FIRST_REPORTS_TIMEOUT
+            && self.has_reporting_gateways().map_err(unavailable)?;
+        let reachability = &leadership.soft.reachability;
+        Ok(reachability.blocks_return(row, now, awaits_reports))
+    }
+
+    /// The vendor, if `command` would only make it healthy although it [awaits a check](Self::awaits_check). Such a
+    /// registration is not proposed. Its devices are updated by the next heartbeat.
+    pub(super) fn redundant_registration(
+        &self,
+        leadership: &Leadership,
+        command: &Command,
+    ) -> Result<Option<VendorId>, MetadError> {
+        let (Command::RegisterVendor(register)
+        | Command::EnrolVendor {
+            register,
+            invite: None,
+        }) = command
+        else {
+            return Ok(None);
+        };
+        let row = query::vendor_by_key(&**self.stale(), &register.public_key).map_err(unavailable)?;
+        let Some(row) = row else {
+            return Ok(None);
+        };
+        let mut registered = row.characteristics.clone();
+        let increase = prices::increase(&**self.stale(), row.vendor).map_err(unavailable)?;
+        if let Some(pending) = increase.filter(|increase| increase.state == IncreaseState::Pending) {
+            registered.price = pending.requested;
+        }
+        let is_same = row.name == register.name && registered == register.characteristics;
+        Ok((is_same && self.awaits_check(leadership, &row)?).then_some(row.vendor))
+    }
+
+    fn has_reporting_gateways(&self) -> Result<bool, StoreError> {
+        let state = self.stale();
+        let level = query::cluster(&**state)?.map_or(0, |row| row.format_level);
+        let mut sessions = query::sessions(&**state)?.into_iter();
+        // Instance 0 is a gateway in this process, whose vendors need no network.
+        let is_remote = |instance| instance != 0 && instance != MOVER_INSTANCE;
+        Ok(level >= REACHABILITY_LEVEL
+            && sessions.any(|row| row.state == SessionState::Live && is_remote(row.instance)))
+    }
+}

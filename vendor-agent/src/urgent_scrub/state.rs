@@ -1,0 +1,295 @@
+//! Which urgent scrubs run and how far they are. This module does no I/O.
+//!
+//! A scrub reads the copies of its device in the order of the local FAT. New damage ahead of its position needs nothing,
+//! because the scrub will get there. New damage behind it shows that the device is deteriorating, so one more scrub
+//! follows. Damage that is already known starts nothing: a copy that cannot be repaired would otherwise be a reason for
+//! a scrub each time a client reads it.
+
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::Instant;
+use ullage_model::ids::{CopyId, DeviceId, LeaseId};
+use ullage_model::wire::scrub::{DeviceScrub, ScrubReport};
+
+/// Damaged copies that are remembered.
+const KNOWN_MAX: usize = 65_536;
+/// When that many are remembered, all are forgotten, but at most once in this time: each time may start a scrub.
+const OVERFLOW_PAUSE: Duration = Duration::from_secs(3600);
+
+/// The scrub of one device.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Pass {
+    pub(super) progress: DeviceScrub,
+    /// Copies up to this one are verified, and the leader knows which of them are damaged.
+    pub(super) after: Option<CopyId>,
+    /// Copies under this and later leases were written after the start, and are skipped.
+    pub(super) end: LeaseId,
+    /// Another scrub follows this one.
+    repeat: bool,
+}
+
+impl Pass {
+    pub(super) fn new(device: DeviceId, total_bytes: u64, end: LeaseId) -> Self {
+        Self {
+            progress: DeviceScrub {
+                device,
+                requested: false,
+                damage_found: false,
+                offline: false,
+                copies: 0,
+                damaged: 0,
+                bytes: 0,
+                total_bytes,
+            },
+            after: None,
+            end,
+            repeat: false,
+        }
+    }
+}
+
+/// Why a step ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum StepEnd {
+    /// Further copies may follow.
+    More,
+    /// No copy is left.
+    Finished,
+    /// The device is offline.
+    Offline,
+    /// The copies of the device were reported lost. They are all verified if it returns.
+    Lost,
+}
+
+/// What one step of a scrub did.
+#[derive(Debug)]
+pub(super) struct Step {
+    pub(super) device: DeviceId,
+    pub(super) after: Option<CopyId>,
+    pub(super) copies: u64,
+    pub(super) bytes: u64,
+    pub(super) damaged: Vec<CopyId>,
+    pub(super) end: StepEnd,
+}
+
+impl Step {
+    pub(super) fn new(pass: &Pass) -> Self {
+        Self {
+            device: pass.progress.device,
+            after: pass.after,
+            copies: 0,
+            bytes: 0,
+            damaged: Vec::new(),
+            end: StepEnd::More,
+        }
+    }
+}
+
+/// The content of the file `scrubs` in the data directory. The fields are described at [`ScrubReport`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct State {
+    pub(super) request: u64,
+    pub(super) running: Vec<Pass>,
+    completed: Vec<DeviceScrub>,
+    #[serde(skip)]
+    pub(super) acknowledged: Vec<CopyId>,
+}
+
+impl State {
+    pub(super) fn report(&self) -> ScrubReport {
+        ScrubReport {
+            rate: None,
+            request: self.request,
+            running: self.running.iter().map(|pass| pass.progress).collect(),
+            completed: self.completed.clone(),
+            acknowledged: self.acknowledged.clone(),
+        }
+    }
+
+    /// Whether a scrub has started, ended or got another reason, or an order was accepted.
+    pub(super) fn differs_beyond_progress(&self, other: &Self) -> bool {
+        let reasons = |pass: &Pass| {
+            let scrub = pass.progress;
+            (scrub.device, scrub.requested, scrub.damage_found, pass.repeat)
+        };
+        (self.request, &self.acknowledged) != (other.request, &other.acknowledged)
+            || !(self.running.iter().map(reasons)).eq(other.running.iter().map(reasons))
+    }
+
+    /// Scrubs `devices` from the beginning, so that the result of `request` covers only reads made after it.
+    pub(super) fn start_requested(
+        &mut self,
+        request: u64,
+        devices: BTreeSet<DeviceId>,
+        new_pass: impl Fn(DeviceId) -> Pass,
+    ) {
+        tracing::info!(request, "the operator requested a scrub of all devices");
+        let before = std::mem::take(&mut self.running);
+        self.request = request;
+        self.completed.clear();
+        for device in devices {
+            let mut pass = new_pass(device);
+            pass.progress.requested = true;
+            pass.progress.damage_found =
+                (before.iter()).any(|old| old.progress.device == device && old.progress.damage_found);
+            self.running.push(pass);
+        }
+    }
+
+    /// Something other than an urgent scrub found `copy` damaged for the first time.
+    pub(super) fn damage_found(
+        &mut self,
+        device: DeviceId,
+        copy: CopyId,
+        new_pass: impl Fn(DeviceId) -> Pass,
+    ) {
+        let mut running = self.running.iter_mut();
+        if let Some(pass) = running.find(|pass| pass.progress.device == device) {
+            pass.progress.damage_found = true;
+            pass.repeat |= pass
+                .after
+                .is_some_and(|after| copy.to_bytes() <= after.to_bytes());
+        } else {
+            tracing::warn!(%device, %copy, "found a damaged copy; starting an urgent scrub of its device");
+            self.start_after_damage(new_pass(device));
+        }
+    }
+
+    fn start_after_damage(&mut self, mut pass: Pass) {
+        pass.progress.damage_found = true;
+        self.running.push(pass);
+    }
+
+    pub(super) fn advance(&mut self, step: &Step, new_pass: impl Fn(DeviceId) -> Pass) {
+        let device = step.device;
+        let Some(index) = self
+            .running
+            .iter()
+            .position(|pass| pass.progress.device == device)
+        else {
+            return;
+        };
+        let pass = &mut self.running[index];
+        pass.after = step.after;
+        let scrub = &mut pass.progress;
+        scrub.copies += step.copies;
+        scrub.bytes += step.bytes;
+        scrub.damaged += step.damaged.len() as u64;
+        scrub.damage_found |= !step.damaged.is_empty();
+        scrub.offline = matches!(step.end, StepEnd::Offline | StepEnd::Lost);
+        if step.end == StepEnd::More {
+            return;
+        }
+        // The operator does not wait for an offline device, but the scrub of a damaged one does.
+        if scrub.requested {
+            self.completed.push(*scrub);
+            scrub.requested = false;
+        }
+        if step.end == StepEnd::Offline && scrub.damage_found {
+            return;
+        }
+        tracing::info!(
+            %device, copies = scrub.copies, damaged = scrub.damaged, complete = !scrub.offline,
+            "urgent scrub ended"
+        );
+        if self.running.remove(index).repeat && step.end == StepEnd::Finished {
+            tracing::warn!(%device, "new damage appeared during the urgent scrub; scrubbing the device again");
+            self.start_after_damage(new_pass(device));
+        }
+    }
+}
+
+/// The damaged copies that this process has found.
+#[derive(Debug, Default)]
+pub(super) struct KnownDamage {
+    copies: BTreeSet<CopyId>,
+    cleared: Option<Instant>,
+}
+
+impl KnownDamage {
+    pub(super) fn extend(&mut self, copies: &[CopyId]) {
+        let space = KNOWN_MAX.saturating_sub(self.copies.len());
+        self.copies.extend(copies.iter().take(space));
+    }
+
+    /// Remembers `copy`, and returns whether it is a reason for a scrub.
+    pub(super) fn is_new(&mut self, copy: CopyId, now: Instant) -> bool {
+        if self.copies.len() >= KNOWN_MAX && !self.copies.contains(&copy) {
+            if self.cleared.is_some_and(|since| now < since + OVERFLOW_PAUSE) {
+                return false;
+            }
+            self.copies.clear();
+            self.cleared = Some(now);
+        }
+        self.copies.insert(copy)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DEVICE: DeviceId = DeviceId(0);
+
+    fn copy(lease: u64) -> CopyId {
+        CopyId {
+            lease: LeaseId(lease),
+            ..CopyId::default()
+        }
+    }
+
+    fn new_pass(device: DeviceId) -> Pass {
+        Pass::new(device, 100, LeaseId(u64::MAX))
+    }
+
+    fn advance(state: &mut State, after: u64, damaged: &[CopyId], end: StepEnd) {
+        let step = Step {
+            after: Some(copy(after)),
+            damaged: damaged.to_vec(),
+            end,
+            ..Step::new(&state.running[0])
+        };
+        state.advance(&step, new_pass);
+    }
+
+    #[test]
+    fn only_new_damage_behind_the_position_repeats_a_scrub() {
+        for (damaged, scrubs_left) in [(6, 0), (5, 1)] {
+            let mut state = State::default();
+            state.damage_found(DEVICE, copy(1), new_pass);
+            advance(&mut state, 5, &[copy(1), copy(2)], StepEnd::More);
+            state.damage_found(DEVICE, copy(damaged), new_pass);
+            advance(&mut state, 9, &[], StepEnd::Finished);
+            assert_eq!(state.running.len(), scrubs_left, "copy {damaged}");
+        }
+    }
+
+    #[test]
+    fn a_request_restarts_a_scrub_and_does_not_wait_for_an_offline_device() {
+        let mut state = State::default();
+        state.damage_found(DEVICE, copy(1), new_pass);
+        advance(&mut state, 5, &[], StepEnd::More);
+        state.start_requested(1, BTreeSet::from([DEVICE]), new_pass);
+        assert_eq!(state.running[0].after, None);
+        advance(&mut state, 2, &[], StepEnd::Offline);
+        let report = state.report();
+        assert!(report.completed[0].offline);
+        assert!(report.running[0].damage_found && !report.running[0].requested);
+        advance(&mut state, 2, &[], StepEnd::Lost);
+        assert_eq!((state.running.len(), state.completed.len()), (0, 1));
+    }
+
+    #[test]
+    fn known_damage_starts_no_scrub_and_an_overflow_starts_one_per_hour() {
+        let (mut known, now) = (KnownDamage::default(), Instant::now());
+        let many: Vec<CopyId> = (10..).take(KNOWN_MAX).map(copy).collect();
+        assert!(known.is_new(copy(1), now) && !known.is_new(copy(1), now));
+        known.extend(&many);
+        assert!(!known.is_new(copy(10), now));
+        assert!(known.is_new(copy(2), now));
+        known.extend(&many);
+        assert!(!known.is_new(copy(3), now));
+        assert!(known.is_new(copy(3), now + OVERFLOW_PAUSE));
+    }
+}
