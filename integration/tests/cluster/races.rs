@@ -164,6 +164,8 @@ async fn the_last_bytes_are_sold_once_and_all_of_them() -> anyhow::Result<()> {
     };
     let cluster = Cluster::start(plan).await?;
     cluster.s3(0).create_bucket(BUCKET).await?;
+    // A move holds space at two vendors for a moment, which would come back after the store was found full.
+    cluster.admin(0).run(&["rebalance", "pause"])?;
     let bytes = 5 * MIB;
     let fillers: Vec<_> = (0..2)
         .map(|gateway| tokio::spawn(fill(cluster.s3(gateway), seed, gateway, bytes)))

@@ -179,6 +179,8 @@ async fn reserved_room_outlives_a_full_store_and_what_is_lost() -> anyhow::Resul
     let mut cluster = Cluster::start(plan()).await?;
     let (root, admin) = (cluster.s3(0), cluster.admin(0));
     root.create_bucket(BUCKET).await?;
+    // A move holds space at two vendors for a moment, which would come back after the store was found full.
+    admin.run(&["rebalance", "pause"])?;
     let anna = Credentials {
         access_key: "ANNAKEY0000000000001".to_owned(),
         secret_key: "a secret long enough".to_owned(),

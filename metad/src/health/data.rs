@@ -2,6 +2,7 @@
 
 use super::Inputs;
 use super::text::{chunks_have, count, time_left};
+use ullage_model::fat::move_controls;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{ChunkCounts, MoveReason};
 use ullage_model::health::{Code, Finding, Subject, Unreadable};
@@ -27,11 +28,13 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         add(Code::DataOnLastCopy, cause, WATCH_REPAIR);
     }
     let missing = counts.last + counts.degraded;
-    let waiting = waiting(inputs, &counts);
+    let is_paused = move_controls::get(inputs.rows)?.repair.paused;
+    let waiting = waiting(inputs, &counts).filter(|_| !is_paused);
     if missing > 0 {
         let progress = match (progress(inputs, missing), &waiting) {
             (Some(progress), _) => progress,
             (None, Some(_)) => "repair is blocked".to_owned(),
+            (None, None) if is_paused => "repair is paused".to_owned(),
             (None, None) => "repair is pending".to_owned(),
         };
         let cause = format!("{} too few copies; {progress}", chunks_have(missing));
