@@ -17,6 +17,7 @@ mod backup;
 mod checkout;
 mod choice;
 mod clocks;
+mod device_faults;
 mod example;
 mod findings;
 mod gateway;

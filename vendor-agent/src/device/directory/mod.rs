@@ -144,6 +144,12 @@ impl DirectoryDevice {
             }
             .into());
         }
+        // Without a size the file system's free space is unknown.
+        let keep_free = if size.f_blocks == 0 {
+            KeepFree::Bytes(0)
+        } else {
+            options.keep_free
+        };
         let file_system = FileSystem::of(&segments_path)
             .map_err(AgentError::file("test the file system of", &segments_path))?;
         if !file_system.punches {
@@ -154,7 +160,7 @@ impl DirectoryDevice {
             file_system,
             reclaim: Reclaim::of(file_system),
             measured: AtomicU64::new(size.f_blocks * size.f_frsize),
-            owner: OwnerGuard::new(options.keep_free, found.dev()),
+            owner: OwnerGuard::new(keep_free, found.dev()),
             marker_inode: (found.dev(), found.ino()),
             segments_path,
             table: Shared::default(),
@@ -514,6 +520,10 @@ impl Device for DirectoryDevice {
                 let size = found.f_blocks * found.f_frsize;
                 self.measured.store(size, Ordering::Relaxed);
                 found.f_bavail * found.f_frsize
+            }
+            Err(error) if self.file_system.is_remote() => {
+                *fault = Some(Fault::Gone(format!("cannot query its file system: {error}")));
+                0
             }
             Err(_) => 0,
         };

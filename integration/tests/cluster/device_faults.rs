@@ -1,0 +1,199 @@
+//! A vendor with one device on a FUSE mount, which cannot punch holes and hangs when its server is stopped.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use rustix::process::{Pid, Signal};
+use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
+use ullage_integration::content::Content;
+use ullage_integration::http1::Body;
+use ullage_integration::s3::S3;
+use ullage_integration::{clients, layout, metrics, patient, seed, settle};
+
+const BUCKET: &str = "mounts";
+const OBJECT_BYTES: u64 = 300_000;
+const LIMIT: Duration = Duration::from_secs(90);
+/// The id of the device on the mount.
+const MOUNTED: u32 = 1;
+
+/// A directory that bindfs serves. Dropping it resumes and ends the server, and unmounts.
+struct FuseMount {
+    server: Child,
+    path: PathBuf,
+}
+
+impl FuseMount {
+    async fn new(bindfs: &Path, backing: &Path, path: PathBuf) -> anyhow::Result<Self> {
+        std::fs::create_dir(&path)?;
+        let unmounted = std::fs::metadata(&path)?.dev();
+        let server = Command::new(bindfs).arg("-f").arg(backing).arg(&path).spawn();
+        let server = server.context("start bindfs")?;
+        let mount = Self { server, path };
+        settle::until(LIMIT, async || {
+            ensure!(std::fs::metadata(&mount.path)?.dev() != unmounted, "not mounted");
+            Ok(())
+        })
+        .await?;
+        Ok(mount)
+    }
+
+    async fn hang(&self) -> anyhow::Result<()> {
+        self.signal(Signal::STOP)?;
+        wait_until_stopped(self.server.id()).await
+    }
+
+    fn signal(&self, signal: Signal) -> anyhow::Result<()> {
+        Ok(rustix::process::kill_process(
+            Pid::from_child(&self.server),
+            signal,
+        )?)
+    }
+}
+
+/// Waits until SIGSTOP has taken effect on every thread of a process.
+async fn wait_until_stopped(pid: u32) -> anyhow::Result<()> {
+    settle::until(LIMIT, async || {
+        for thread in std::fs::read_dir(format!("/proc/{pid}/task"))? {
+            let status = std::fs::read_to_string(thread?.path().join("status"))?;
+            ensure!(
+                status.contains("State:\tT"),
+                "a thread of process {pid} is running"
+            );
+        }
+        Ok(())
+    })
+    .await
+}
+
+impl Drop for FuseMount {
+    fn drop(&mut self) {
+        let _ = self.signal(Signal::CONT);
+        let _ = Command::new("umount").arg("-l").arg(&self.path).status();
+        let _ = self.server.kill();
+        let _ = self.server.wait();
+    }
+}
+
+async fn wait_for_state(cluster: &Cluster, device: u32, state: &str) -> anyhow::Result<()> {
+    settle::until(LIMIT, async || {
+        let page = cluster.agents[0].daemon.metrics().await?;
+        let labels = format!("device=\"{device}\",state=\"{state}\"");
+        let value = metrics::sum(&page, "ullage_agent_device_state", &labels);
+        ensure!(value == Some(1.0), "device {device} is not {state}");
+        Ok(())
+    })
+    .await
+}
+
+async fn wait_for_finding(cluster: &Cluster, expected: bool) -> anyhow::Result<()> {
+    settle::until(LIMIT, async || {
+        let status = cluster.admin(0).run(&["status", "--json"])?;
+        let found = status.contains("device_failed");
+        ensure!(found == expected, "{status}");
+        Ok(())
+    })
+    .await
+}
+
+async fn store(s3: &S3, seed: u64, prefix: &str) -> anyhow::Result<Vec<(String, Content)>> {
+    let mut stored = Vec::new();
+    for number in 0..8 {
+        let key = format!("{prefix}-{number}");
+        let content = Content::new(seed, &key, OBJECT_BYTES);
+        settle::until(LIMIT, async || {
+            patient::put(s3, BUCKET, &key, Body::Content(content)).await
+        })
+        .await?;
+        stored.push((key, content));
+    }
+    Ok(stored)
+}
+
+async fn check(s3: &S3, stored: &[(String, Content)]) -> anyhow::Result<()> {
+    for (key, content) in stored {
+        settle::until(LIMIT, async || s3.check(BUCKET, key, *content).await).await?;
+    }
+    Ok(())
+}
+
+async fn check_no_damage(cluster: &Cluster) -> anyhow::Result<()> {
+    let page = cluster.agents[0].daemon.metrics().await?;
+    let damaged = metrics::sum(&page, "ullage_agent_damaged_copies_total", "");
+    ensure!(
+        damaged == Some(0.0),
+        "{damaged:?} copies were reported as damaged"
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hung_mount_stalls_nothing_else_and_returns_to_service() -> anyhow::Result<()> {
+    const TEST: &str = "a_hung_mount_stalls_nothing_else_and_returns_to_service";
+    let seed = seed::announce(TEST);
+    let can_mount = rustix::process::geteuid().is_root() && Path::new("/dev/fuse").exists();
+    let Some(bindfs) = clients::find("bindfs").filter(|_| can_mount) else {
+        clients::skip(TEST, "needs bindfs, /dev/fuse and root");
+        return Ok(());
+    };
+    let backing = tempfile::tempdir()?;
+    // One vendor and one copy, so that no other vendor can hide a stall.
+    let mut cluster = Cluster::prepare(Plan {
+        metads: 1,
+        gateways: 1,
+        agents: vec![AgentPlan {
+            settings: "lost_after_s = 3600\nshutdown_patience_s = 0".to_owned(),
+            ..AgentPlan::default()
+        }],
+        copies: 1,
+        ..Plan::default()
+    })?;
+    // Dropped before the cluster, whose directory cannot be removed while the mount hangs.
+    let mount = FuseMount::new(&bindfs, backing.path(), cluster.agents[0].directory.join("d2")).await?;
+    cluster.start_all().await?;
+    let s3 = cluster.s3(0);
+    s3.create_bucket(BUCKET).await?;
+    let before = store(&s3, seed, "before").await?;
+    ensure!(
+        !layout::segment_files(backing.path()).is_empty(),
+        "nothing is stored on the mount"
+    );
+
+    // Reads and writes are under way on the mount before the agent notices that it hangs.
+    mount.hang().await?;
+    let reads = before.iter().map(|(key, _)| s3.get(BUCKET, key));
+    let during = tokio::select! {
+        stored = store(&s3, seed, "during") => stored?,
+        never = async {
+            futures::future::join_all(reads).await;
+            std::future::pending().await
+        } => never,
+    };
+    wait_for_state(&cluster, MOUNTED, "gone").await?;
+    // Only a heartbeat can have reported the device.
+    wait_for_finding(&cluster, true).await?;
+    check(&s3, &during).await?;
+    mount.signal(Signal::CONT)?;
+    wait_for_state(&cluster, MOUNTED, "healthy").await?;
+    wait_for_finding(&cluster, false).await?;
+    check(&s3, &before).await?;
+    check(&s3, &during).await?;
+    check_no_damage(&cluster).await?;
+
+    // The agent stops and starts while the mount hangs. The kernel lets no process exit with a request that a FUSE server has
+    // already taken, so the agent is paused while the server is stopped.
+    cluster.agents[0].pause()?;
+    wait_until_stopped(cluster.agents[0].daemon.pid()?).await?;
+    mount.hang().await?;
+    cluster.agents[0].resume()?;
+    cluster.agents[0].stop().await?;
+    cluster.agents[0].restart().await?;
+    wait_for_state(&cluster, MOUNTED, "gone").await?;
+    check(&s3, &during).await?;
+    mount.signal(Signal::CONT)?;
+    wait_for_state(&cluster, MOUNTED, "healthy").await?;
+    check(&s3, &before).await?;
+    check_no_damage(&cluster).await
+}
