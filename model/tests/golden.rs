@@ -8,6 +8,8 @@
 
 #[path = "golden/accounts.rs"]
 mod accounts;
+#[path = "golden/admin.rs"]
+mod admin;
 #[path = "golden/checkouts.rs"]
 mod checkouts;
 #[path = "golden/choice.rs"]

@@ -255,6 +255,8 @@ async fn vendors_are_owed_what_they_held_whatever_happens() -> anyhow::Result<()
     cluster.agents[1].stop().await?;
     cluster.agents[1].environment = terms(TERMS[1].0, "9000000");
     cluster.agents[1].restart().await?;
+    let approve = ["vendor", "approve-price", "vendor-2", "--price", "9000000"];
+    settle::until(WITHIN, async || admin.run(&approve)).await?;
     let leader = cluster.wait_for_leader(0).await?;
     cluster.metads[leader].kill()?;
     cluster.wait_for_leader(0).await?;

@@ -35,7 +35,7 @@ pub fn readmit<R: Read>(step: &mut Step<'_, R>, request: &RegisterRequest) -> Re
     admit(step, request, 0)
 }
 
-/// `first_price` needs no approval if neither the key nor the name is known.
+/// `first_price` is the most that a vendor with an unknown key may charge without approval.
 fn admit<R: Read>(
     step: &mut Step<'_, R>,
     request: &RegisterRequest,
@@ -69,9 +69,10 @@ fn admit<R: Read>(
             registered: step.at.cluster_time,
         },
     };
-    let current = match known.or(namesake) {
-        Some(earlier) => require(step, earlier)?.characteristics.price,
-        None => first_price,
+    let current = match (&before, namesake) {
+        (Some(before), _) => before.characteristics.price,
+        (None, Some(removed)) => first_price.min(require(step, removed)?.characteristics.price),
+        (None, None) => first_price,
     };
     row.characteristics.price = prices::report(step, row.vendor, current, request.characteristics.price)?;
     let id = Bytes::copy_from_slice(&row.vendor.0.to_be_bytes());

@@ -3,6 +3,7 @@
 use crate::scene::raise_to;
 use crate::support::ledger::{accounts, held};
 use crate::support::{HDD, World, blob, chunk, device, registration};
+use ullage_model::admin::AdminCommand;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::{Command, Reply, SessionCommand};
@@ -46,6 +47,8 @@ fn begin() -> (World, VendorId, SessionId) {
     settle(&mut world, DAY + 12 * HOUR);
     let vendor = world.vendor("one", "a", 1 << 30);
     let session = world.session();
+    let automatic = SessionCommand::Admin(Box::new(AdminCommand::RequirePriceApproval(false)));
+    assert_eq!(world.submit(session, automatic), Reply::Done);
     (world, vendor, session)
 }
 

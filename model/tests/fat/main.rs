@@ -19,6 +19,7 @@ mod names;
 mod past;
 #[cfg(feature = "planted-defects")]
 mod planted;
+mod prices;
 mod release;
 mod reservations;
 mod scene;

@@ -14,6 +14,7 @@ mod agents;
 mod cluster;
 
 use cluster::Cluster;
+use cluster::features::admin::admin_action;
 use cluster::features::{Feature, feature, lifecycle_rules};
 use proptest::prelude::{Just, ProptestConfig, Strategy, any, prop, prop_oneof, proptest};
 use proptest::test_runner::RngSeed;
@@ -379,5 +380,26 @@ proptest! {
         }
         cluster.end_features();
         cluster.close_everything();
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 6, failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn invariants_hold_while_the_operator_changes_prices_and_classes(
+        first in rule(),
+        actions in actions_with_features(),
+        admin in prop::collection::vec(admin_action(), 40),
+    ) {
+        let mut cluster = Cluster::new(first);
+        cluster.offer_features(false);
+        // The first action sets lifecycle rules, which would keep their class in use from the start.
+        for (some, admin) in actions[1..].chunks(4).zip(admin.iter().cycle()) {
+            cluster.administer(admin);
+            for action in some {
+                cluster.act(action);
+            }
+        }
     }
 }

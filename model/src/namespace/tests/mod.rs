@@ -2,6 +2,7 @@
 
 mod access;
 mod account_quota;
+mod admin;
 mod bounds;
 mod buckets;
 mod checkouts;

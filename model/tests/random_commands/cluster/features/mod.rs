@@ -1,5 +1,6 @@
 //! The commands of format level 6 among all others. Each file here has a family's actions, how they are drawn, and what must hold.
 
+pub mod admin;
 mod edits;
 mod keks;
 mod lifecycle;

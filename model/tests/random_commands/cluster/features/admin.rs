@@ -1,0 +1,75 @@
+//! The operator's commands between all others. The table's invariants show that no deleted class is in use.
+
+use crate::cluster::Cluster;
+use crate::support::registration;
+use proptest::prelude::{Just, Strategy, any, prop, prop_oneof};
+use ullage_model::admin::class_update::ClassChange;
+use ullage_model::admin::{AdminCommand, prices};
+use ullage_model::command::{Command, Reply, SessionCommand};
+use ullage_model::fat::query;
+use ullage_model::fat::rows::VendorRow;
+
+/// The class that lifecycle rules move objects to.
+const COLD: &str = "COLD";
+/// A vendor without devices, so that its price does not affect placement.
+const TRADER: &str = "trader";
+
+#[derive(Clone, Debug)]
+pub enum AdminAction {
+    Restart { price: u64 },
+    Approve { price: u64 },
+    RequireApproval(bool),
+    UpdateClass(Option<u64>),
+    DeleteClass,
+    DefineClass,
+}
+
+pub fn admin_action() -> impl Strategy<Value = AdminAction> {
+    prop_oneof![
+        4 => (0..4_u64).prop_map(|price| AdminAction::Restart { price }),
+        3 => (0..4_u64).prop_map(|price| AdminAction::Approve { price }),
+        1 => any::<bool>().prop_map(AdminAction::RequireApproval),
+        1 => prop::option::of(3..9_u64).prop_map(AdminAction::UpdateClass),
+        3 => Just(AdminAction::DeleteClass),
+        2 => Just(AdminAction::DefineClass),
+    ]
+}
+
+impl Cluster {
+    pub fn administer(&mut self, action: &AdminAction) {
+        let before = self.trader().map(|row| row.characteristics.price);
+        let command = match *action {
+            AdminAction::Restart { price } => return self.restart_trader(before, price),
+            AdminAction::DefineClass => return self.add_cold_class(),
+            AdminAction::Approve { price } => {
+                AdminCommand::ApprovePrice(self.trader().map(|row| row.vendor).unwrap_or_default(), price)
+            }
+            AdminAction::RequireApproval(required) => AdminCommand::RequirePriceApproval(required),
+            AdminAction::UpdateClass(price) => {
+                AdminCommand::UpdateClass(COLD.to_owned(), vec![ClassChange::MaxPrice(price)])
+            }
+            AdminAction::DeleteClass => AdminCommand::DeleteClass(COLD.to_owned()),
+        };
+        let expected = match (action, self.submit(0, SessionCommand::Admin(Box::new(command)))) {
+            (AdminAction::Approve { price }, Reply::Done) => Some(*price),
+            _ => before,
+        };
+        assert_eq!(self.trader().map(|row| row.characteristics.price), expected);
+    }
+
+    fn restart_trader(&mut self, before: Option<u64>, price: u64) {
+        let mut request = registration(TRADER, "x", Vec::new());
+        request.characteristics.price = price;
+        self.world.decide(&Command::RegisterVendor(request));
+        let expected = match before {
+            Some(before) if prices::prices(&self.world.rows).unwrap().approval_required => before.min(price),
+            _ => price,
+        };
+        assert_eq!(self.trader().unwrap().characteristics.price, expected);
+    }
+
+    fn trader(&self) -> Option<VendorRow> {
+        let vendors = query::vendor_rows(&self.world.rows).unwrap();
+        vendors.into_iter().find(|row| row.name == TRADER)
+    }
+}
