@@ -189,6 +189,12 @@ impl LoopFileSystem {
         &self.mount_point
     }
 
+    /// The file that holds it. Changes to that file bypass the page cache of the mounted file system.
+    #[must_use]
+    pub fn image(&self) -> &Path {
+        &self.image
+    }
+
     /// Returns the free bytes that `df` shows once all pending changes are committed.
     ///
     /// # Errors

@@ -45,6 +45,8 @@ mod support;
 mod tenant_limits;
 #[path = "golden/unreadable.rs"]
 mod unreadable;
+#[path = "golden/vendor_checks.rs"]
+mod vendor_checks;
 
 use std::fmt::Debug;
 use std::fmt::Write as _;

@@ -370,7 +370,7 @@ impl Gauges {
         self.disk_capacity.set(number(metad.space().capacity_bytes()));
         self.read_group(metad);
         self.read_upkeep(metad, &rows, &vendors)?;
-        self.read_usable_room(&rows, vendors)
+        self.read_usable_room(&rows, metad.without_unreachable(vendors))
     }
 
     fn read_group(&self, metad: &Metad) {

@@ -5,7 +5,7 @@ use crate::leader::leadership::Leadership;
 use std::time::Duration;
 use ullage_model::admin::prices::{self, IncreaseState};
 use ullage_model::command::Command;
-use ullage_model::fat::query;
+use ullage_model::fat::query::{self, VendorWithRooms};
 use ullage_model::fat::rows::{SessionState, VendorRow, VendorState};
 use ullage_model::ids::VendorId;
 use ullage_model::limits::MOVER_INSTANCE;
@@ -78,6 +78,14 @@ impl Metad {
         }
         let is_same = row.name == register.name && registered == register.characteristics;
         Ok((is_same && self.awaits_check(leadership, &row)?).then_some(row.vendor))
+    }
+
+    /// Those of `vendors` that are not unreachable. Only the leader knows, so other nodes return all.
+    pub(super) fn without_unreachable(&self, mut vendors: Vec<VendorWithRooms>) -> Vec<VendorWithRooms> {
+        if let Some(leadership) = self.led_now() {
+            vendors.retain(|(row, _)| leadership.soft.reachability.verdict(row).is_none());
+        }
+        vendors
     }
 
     fn has_reporting_gateways(&self) -> Result<bool, StoreError> {

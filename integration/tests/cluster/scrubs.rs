@@ -1,0 +1,229 @@
+//! Urgent scrubs: found damage starts one, `vendor scrub` requests one, and both read from the medium.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use serde_json::Value;
+use ullage_integration::admin_json::Admin;
+use ullage_integration::clients::skip;
+use ullage_integration::cluster::{AgentPlan, Cluster, Node, Plan};
+use ullage_integration::content::Content;
+use ullage_integration::faults::{FileSystem, LoopFileSystem, flip_bit, ruin, written_blocks};
+use ullage_integration::http1::Body;
+use ullage_integration::process::read_sparse;
+use ullage_integration::{layout, patient, seed, settle};
+use ullage_model::health::Code;
+
+const BUCKET: &str = "scrubbed";
+const OBJECTS: u64 = 12;
+const BLOCK_BYTES: usize = 4096;
+/// At this rate the first copy takes 10 minutes, so a scrub stays as it is until the agent restarts with [`FAST`].
+const SLOW: &str = "urgent_scrub_rate = 100\n";
+const FAST: &str = "urgent_scrub_rate = \"64MiB\"\n";
+
+/// Two vendors with one device each, so that each device has a copy of every object.
+fn plan(metads: usize, settings: &str) -> Plan {
+    let agent = AgentPlan {
+        devices: 1,
+        device_capacity: 400 << 20,
+        settings: settings.to_owned(),
+        ..AgentPlan::default()
+    };
+    Plan {
+        metads,
+        gateways: 1,
+        agents: vec![agent; 2],
+        ..Plan::default()
+    }
+}
+
+async fn store(cluster: &Cluster, seed: u64) -> anyhow::Result<()> {
+    let s3 = cluster.s3(0);
+    s3.create_bucket(BUCKET).await?;
+    for number in 0..OBJECTS {
+        let key = format!("object-{number}");
+        patient::put(&s3, BUCKET, &key, Body::Content(Content::new(seed, &key, 60_000))).await?;
+    }
+    cluster.admin(0).wait_until_healthy(settle::deadline()).await
+}
+
+fn edit_settings(node: &Node, old: &str, new: &str) -> anyhow::Result<()> {
+    let text = std::fs::read_to_string(node.settings())?;
+    ensure!(text.contains(old), "{old} is not in {text}");
+    Ok(std::fs::write(node.settings(), text.replace(old, new))?)
+}
+
+async fn restart_with(node: &mut Node, old: &str, new: &str) -> anyhow::Result<()> {
+    node.kill()?;
+    edit_settings(node, old, new)?;
+    node.restart().await
+}
+
+/// Runs `vendor scrub --wait` for the first vendor, and returns how many copies it read and found damaged. The request
+/// is repeated if it fails, but the wait must succeed at once.
+fn scrub_and_wait(admin: &Admin) -> anyhow::Result<(u64, u64)> {
+    for _ in 0..60 {
+        let output = admin.output(&["--json", "vendor", "scrub", "vendor-1", "--wait"])?;
+        let error = String::from_utf8_lossy(&output.stderr);
+        if output.status.success() {
+            let result: Value = serde_json::from_slice(&output.stdout)?;
+            let device = &result["devices"][0];
+            ensure!(device["state"] == "finished", "{result}");
+            let counts = device["copies"].as_u64().zip(device["damaged"].as_u64());
+            return counts.with_context(|| result.to_string());
+        }
+        ensure!(
+            !error.contains("stopped waiting") && !error.contains("resume"),
+            "{error}"
+        );
+        println!("the scrub did not start: {error}");
+        std::thread::sleep(Duration::from_secs(1));
+    }
+    anyhow::bail!("the scrub never started")
+}
+
+async fn expect_damage_finding(admin: &Admin) -> anyhow::Result<()> {
+    settle::until(settle::deadline(), async || {
+        let status = admin.status()?;
+        let finding = status.finding(Code::DeviceDamaged.name());
+        let finding = finding.with_context(|| format!("{:?}", status.findings))?;
+        ensure!(
+            finding.subject.name == "vendor-1" && finding.subject.device.is_some(),
+            "{finding:?}"
+        );
+        ensure!(
+            finding.cause.contains("has read 0") && !status.healthy,
+            "{status:?}"
+        );
+        Ok(())
+    })
+    .await
+}
+
+async fn restart_leader(cluster: &mut Cluster) -> anyhow::Result<()> {
+    let leader = cluster.wait_for_leader(0).await?;
+    cluster.metads[leader].kill()?;
+    cluster.metads[leader].restart().await
+}
+
+/// Flips bits of `segment` in the image of its file system, where the mounted file system's page cache does not see it.
+fn damage_below_the_cache(image: &Path, segment: &Path) -> anyhow::Result<()> {
+    let blocks = written_blocks(segment)?;
+    let start = usize::try_from(blocks[blocks.len() / 2])?;
+    // This read also ensures that the block is cached.
+    let content = std::fs::read(segment)?;
+    let block = &content[start..start + BLOCK_BYTES];
+    for (offset, bytes) in read_sparse(image)? {
+        if let Some(index) = bytes.chunks(BLOCK_BYTES).position(|candidate| candidate == block) {
+            // At most one of the two can be in a record's header.
+            let at = offset + (index * BLOCK_BYTES) as u64;
+            flip_bit(image, at + 1000, 0)?;
+            return flip_bit(image, at + 3000, 0);
+        }
+    }
+    anyhow::bail!("the block is not in the image")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn vendor_scrub_finds_damage_below_a_warm_page_cache() -> anyhow::Result<()> {
+    let name = "vendor_scrub_finds_damage_below_a_warm_page_cache";
+    if let Some(reason) = LoopFileSystem::unavailable(FileSystem::Ext4) {
+        skip(name, &reason);
+        return Ok(());
+    }
+    let directory = tempfile::tempdir()?;
+    let disk = LoopFileSystem::create(FileSystem::Ext4, directory.path(), 600 << 20)?;
+    let mut cluster = Cluster::prepare(plan(1, ""))?;
+    let device = disk.path().join("device");
+    let planned = format!("{:?}", cluster.devices(0)[0]);
+    edit_settings(&cluster.agents[0], &planned, &format!("{device:?}"))?;
+    cluster.start_all().await?;
+    store(&cluster, seed::announce(name)).await?;
+    let admin = cluster.admin(0);
+    let (copies, damaged) = scrub_and_wait(&admin)?;
+    ensure!(
+        copies >= OBJECTS && damaged == 0,
+        "{copies} copies, {damaged} damaged"
+    );
+
+    let segments = layout::segment_files(&device);
+    ensure!(segments.len() == 1, "{segments:?}");
+    damage_below_the_cache(disk.image(), &segments[0])?;
+    let (_, damaged) = scrub_and_wait(&admin)?;
+    ensure!(damaged > 0, "the scrub read the page cache");
+    // The finding clears, so the damage that the scrub found has not started one scrub after another.
+    admin.wait_until_healthy(settle::deadline()).await?;
+
+    cluster.agents[1].kill()?;
+    settle::until(settle::deadline(), async || {
+        let output = admin.output(&["vendor", "scrub", "vendor-2"])?;
+        let error = String::from_utf8_lossy(&output.stderr);
+        ensure!(
+            !output.status.success() && error.contains("is offline"),
+            "{output:?}"
+        );
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn scrubs_survive_restarts_and_leader_changes() -> anyhow::Result<()> {
+    let seed = seed::announce("scrubs_survive_restarts_and_leader_changes");
+    let mut cluster = Cluster::start(plan(3, SLOW)).await?;
+    store(&cluster, seed).await?;
+    let admin = cluster.admin(0);
+    let mut random = seed::generator(seed, 1);
+    for segment in layout::segment_files(&cluster.devices(0)[0]) {
+        ruin(&segment, &mut random)?;
+    }
+    // A proof makes both vendors read their copies of this one object. A GET might use only the intact one.
+    settle::until(settle::deadline(), async || {
+        admin.run(&["fat", "proof", &format!("{BUCKET}/object-0")])?;
+        let log = cluster.agents[0].daemon.log()?;
+        ensure!(log.contains("starting an urgent scrub"), "no scrub has started");
+        Ok(())
+    })
+    .await?;
+    expect_damage_finding(&admin).await?;
+    restart_leader(&mut cluster).await?;
+    expect_damage_finding(&admin).await?;
+
+    restart_with(&mut cluster.agents[0], SLOW, FAST).await?;
+    settle::until(settle::deadline(), async || {
+        let log = cluster.agents[0].daemon.log()?;
+        ensure!(log.contains("urgent scrub ended"), "the scrub was not resumed");
+        Ok(())
+    })
+    .await?;
+    admin.wait_until_healthy(settle::deadline()).await?;
+    cluster.settle(0).await?;
+
+    restart_with(&mut cluster.agents[0], FAST, SLOW).await?;
+    let waiting = tokio::task::spawn_blocking({
+        let admin = admin.clone();
+        move || scrub_and_wait(&admin)
+    });
+    settle::until(settle::deadline(), async || {
+        let saved: Value = serde_json::from_slice(&std::fs::read(cluster.agents[0].data().join("scrubs"))?)?;
+        ensure!(saved["request"].as_u64() > Some(0), "{saved}");
+        Ok(())
+    })
+    .await?;
+    restart_leader(&mut cluster).await?;
+    cluster.wait_for_leader(0).await?;
+    ensure!(
+        !waiting.is_finished(),
+        "--wait did not wait: {:?}",
+        waiting.await?
+    );
+    restart_with(&mut cluster.agents[0], SLOW, FAST).await?;
+    // Only one copy was ever read by a client, but all were replaced.
+    let (copies, damaged) = waiting.await??;
+    ensure!(
+        copies >= OBJECTS && damaged == 0,
+        "{copies} copies, {damaged} damaged"
+    );
+    Ok(())
+}
