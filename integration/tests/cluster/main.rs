@@ -23,6 +23,7 @@ mod example;
 mod findings;
 mod gateway;
 mod gentle_end;
+mod health_docs;
 mod identities;
 mod join_key;
 mod kek_rotation;
