@@ -14,8 +14,13 @@ fn documented() -> anyhow::Result<Vec<[String; 5]>> {
     let rows = codes.lines().filter(|line| line.starts_with("| `"));
     rows.map(|line| {
         let cells = line.trim_matches('|').split('|');
-        let cells: Vec<String> = cells.map(|cell| cell.trim_matches([' ', '`']).to_owned()).collect();
-        cells.try_into().ok().with_context(|| format!("not five cells: {line}"))
+        let cells: Vec<String> = cells
+            .map(|cell| cell.trim_matches([' ', '`']).to_owned())
+            .collect();
+        cells
+            .try_into()
+            .ok()
+            .with_context(|| format!("not five cells: {line}"))
     })
     .collect()
 }
@@ -24,11 +29,21 @@ fn documented() -> anyhow::Result<Vec<[String; 5]>> {
 fn every_code_is_documented_as_declared() -> anyhow::Result<()> {
     let rows = documented()?;
     let rows = rows.iter().map(|[code, severity, unhealthy, _, alert]| {
-        (code.as_str(), severity.as_str(), unhealthy.as_str(), alert != "none")
+        (
+            code.as_str(),
+            severity.as_str(),
+            unhealthy.as_str(),
+            alert != "none",
+        )
     });
     let declared = Code::ALL.iter().map(|code| {
         let unhealthy = if code.is_unhealthy() { "yes" } else { "no" };
-        (code.name(), code.severity().name(), unhealthy, code.severity() > Severity::Info)
+        (
+            code.name(),
+            code.severity().name(),
+            unhealthy,
+            code.severity() > Severity::Info,
+        )
     });
     let (mut rows, mut declared): (Vec<_>, Vec<_>) = (rows.collect(), declared.collect());
     rows.sort_unstable();
@@ -70,7 +85,10 @@ fn every_code_fires_only_its_documented_alert() -> anyhow::Result<()> {
     // JSON is valid YAML.
     let file = tempfile::NamedTempFile::new()?;
     std::fs::write(file.path(), tests.to_string())?;
-    let output = Command::new(promtool).args(["test", "rules"]).arg(file.path()).output()?;
+    let output = Command::new(promtool)
+        .args(["test", "rules"])
+        .arg(file.path())
+        .output()?;
     ensure!(
         output.status.success(),
         "promtool: {}{}",

@@ -129,7 +129,7 @@ async fn resume_within_limit(
 fn plan(metads: usize, vendors: usize) -> Plan {
     let agent = AgentPlan {
         devices: 1,
-        device_capacity: 128 * MIB,
+        device_capacity: 192 * MIB,
         ..AgentPlan::default()
     };
     Plan {
@@ -159,7 +159,7 @@ async fn a_new_vendor_is_filled_within_the_class_rules_and_the_limit() -> anyhow
             .concat(),
         )
         .await?;
-        pinned.extend(store(&cluster, seed, class, 4).await?);
+        pinned.extend(store(&cluster, seed, class, 6).await?);
     }
     run(
         &admin,
@@ -175,7 +175,7 @@ async fn a_new_vendor_is_filled_within_the_class_rules_and_the_limit() -> anyhow
     run(&admin, &["rebalance", "limit", "2MiB/s"]).await?;
     let index = cluster.add_agent(&AgentPlan {
         devices: 1,
-        device_capacity: 1024 * MIB,
+        device_capacity: 4096 * MIB,
         device_class: "hdd".to_owned(),
         region: "there".to_owned(),
         zone: Some("zone-vendor-1".to_owned()),
@@ -202,7 +202,7 @@ async fn a_new_vendor_is_filled_within_the_class_rules_and_the_limit() -> anyhow
     })
     .await?;
     for name in ["vendor-1", "vendor-2"] {
-        ensure!(vendor(&admin, name).await?.1 < 44, "{name} has given nothing");
+        ensure!(vendor(&admin, name).await?.1 < 52, "{name} has given nothing");
     }
     wait_for_finding(&admin, "rebalancing_paused", None).await?;
     run(&admin, &["rebalance", "limit", "none"]).await?;

@@ -161,8 +161,12 @@ fn of_rejection(rejection: &Rejection) -> S3Error {
                 ReservationProblem::UsedUp => ErrorCode::ReservationUsedUp,
                 ReservationProblem::Short => ErrorCode::ServiceUnavailable,
             };
-            S3Error::new(code, format!("{reservation} {problem}."))
-                .with("Reservation", reservation.to_string())
+            let error = S3Error::new(code, format!("{reservation} {problem}."))
+                .with("Reservation", reservation.to_string());
+            match problem {
+                ReservationProblem::Short => error.because(Refusal::Vendors),
+                _ => error,
+            }
         }
         Rejection::Identity(problem) => problem.into(),
         Rejection::Encryption(problem) => problem.into(),
