@@ -238,28 +238,74 @@ async fn space_moves_from_a_vendor_that_still_sends_heartbeats() -> anyhow::Resu
     reserved.is_short_until_the_spare_returns(&cluster).await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn space_moves_from_a_disk_that_its_owner_fills() -> anyhow::Result<()> {
+/// Moves the device of the failing vendor to a file system of 512 MiB. Returns that, with the directory of its image.
+fn own_disk(cluster: &Cluster, test: &str) -> anyhow::Result<Option<(LoopFileSystem, tempfile::TempDir)>> {
     if let Some(reason) = LoopFileSystem::unavailable(FileSystem::Ext4) {
-        skip("space_moves_from_a_disk_that_its_owner_fills", &reason);
-        return Ok(());
+        skip(test, &reason);
+        return Ok(None);
     }
     let directory = tempfile::tempdir()?;
     let disk = LoopFileSystem::create(FileSystem::Ext4, directory.path(), 512 * MIB)?;
     let device = disk.path().join("device");
     std::fs::create_dir(&device)?;
-    let mut cluster = prepare()?;
     let paths = [cluster.devices(0).remove(0), device].map(|path| format!("{path:?}"));
     edit_settings(&cluster.agents[0], &paths[0], &paths[1])?;
+    Ok(Some((disk, directory)))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn space_moves_from_a_disk_that_its_owner_fills() -> anyhow::Result<()> {
+    let cluster = prepare()?;
+    let Some(disk) = own_disk(&cluster, "space_moves_from_a_disk_that_its_owner_fills")? else {
+        return Ok(());
+    };
+    // Declared after the disk, so that the vendor stops before the disk is unmounted.
+    let mut cluster = cluster;
     start(&mut cluster).await?;
 
     let reserved = Reserved::begin(&cluster).await?;
-    let owners_file = File::create(disk.path().join("owners-file"))?;
+    let owners_file = File::create(disk.0.path().join("owners-file"))?;
     fallocate(
         owners_file,
         FallocateFlags::empty(),
         0,
-        disk.free_bytes()? - MIB / 2,
+        disk.0.free_bytes()? - MIB / 2,
     )?;
     reserved.fails_over("the owner has filled the disk").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn space_moves_from_a_failed_device_beside_a_working_one() -> anyhow::Result<()> {
+    let cluster = prepare()?;
+    let Some(disk) = own_disk(&cluster, "space_moves_from_a_failed_device_beside_a_working_one")? else {
+        return Ok(());
+    };
+    // Declared after the disk, so that the vendor stops before the disk is unmounted.
+    let mut cluster = cluster;
+    let working = cluster.devices(0).remove(0);
+    let devices =
+        format!("[[device]]\npath = {working:?}\ncapacity = \"192MiB\"\nclass = \"ssd\"\n\n[[device]]");
+    edit_settings(&cluster.agents[0], "[[device]]", &devices)?;
+    let admin = start(&mut cluster).await?;
+    admin.run(&["vendor", "maintenance", SPARE, "--for", "1h"])?;
+    let create = ["reserve", "create", "--size", "256MiB", "--for", "1h"];
+    let name = settle::until(settle::deadline(), async || admin.reservation(&create))
+        .await?
+        .reservation;
+
+    disk.0.cut_power()?;
+    // The vendor notices the failure when it writes.
+    settle::until(settle::deadline(), async || {
+        put(&cluster.s3(0), "probe", &[]).await?;
+        let shown = admin.reservation(&["reserve", "show", &name])?;
+        ensure!(shown.short >= 64 * MIB && shown.left > 0, "{shown:?}");
+        Ok(())
+    })
+    .await?;
+    admin.run(&["vendor", "cancel", SPARE])?;
+    wait_until(&admin, &name, |it| it.state == "active" && holds(it, SPARE)).await?;
+    put(&cluster.s3(0), "after", &[(HEADER, &name)])
+        .await?
+        .expect(200)
+        .map(drop)
 }

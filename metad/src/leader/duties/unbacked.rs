@@ -1,5 +1,5 @@
-//! Reserved space that exists only on paper: the disk's owner has filled the file system, a device has failed, or the
-//! vendor is unreachable.
+//! Reserved space that exists only on paper: a vendor reports less free space than is reserved there, for example because one
+//! of its devices has failed or hangs. The FAT still counts the capacity of such a device.
 //!
 //! Only the leader knows this, from heartbeats, but any node lists reservations from the FAT. So the leader releases such
 //! space in the FAT. The reservation is then short, and is topped up like any other: elsewhere, or at the same vendor when
@@ -10,8 +10,8 @@ use crate::error::Error;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use ullage_model::command::Command;
-use ullage_model::fat::reservation::ReservationState;
-use ullage_model::fat::rows::{LeaseState, ReservedRoom, VendorState};
+use ullage_model::fat::reservation::{self, ReservationState};
+use ullage_model::fat::rows::{ClassRow, LeaseState, ReservedRoom};
 use ullage_model::fat::{fits, query};
 use ullage_model::ids::{ReservationId, VendorId};
 use ullage_model::store::Read;
@@ -38,6 +38,9 @@ impl Unbacked {
     ) -> Result<Option<Command>, Error> {
         let (row, now) = (&state.row, turn.metad.clock().now());
         let before = self.0.remove(&row.reservation).unwrap_or_default();
+        let Some(class) = reservation::effective_class(rows, row)? else {
+            return Ok(None);
+        };
         let mut is_overdue = |vendor| {
             let since = before.get(&vendor).copied().unwrap_or(now);
             self.0.entry(row.reservation).or_default().insert(vendor, since);
@@ -45,7 +48,7 @@ impl Unbacked {
         };
         let (mut less, mut useless) = (Vec::new(), Vec::new());
         for room in &row.rooms {
-            let Some(free) = reported_free(turn, rows, room)? else {
+            let Some(free) = reported_free(turn, rows, &class, room)? else {
                 continue;
             };
             // Leases are left out: what has been written under them is missing from `free` already.
@@ -54,9 +57,11 @@ impl Unbacked {
                 less.push((room.vendor, room.bytes.min(reserved - free)));
             }
         }
-        let chunk = query::class(rows, &row.class)?.map_or(0, |class| fits::chunk_room(&class));
+        let chunk = fits::chunk_room(&class);
         for room in state.leased.iter().filter(|room| room.bytes >= chunk) {
-            if reported_free(turn, rows, room)?.is_some_and(|free| free < chunk) && is_overdue(room.vendor) {
+            if reported_free(turn, rows, &class, room)?.is_some_and(|free| free < chunk)
+                && is_overdue(room.vendor)
+            {
                 useless.push(room.vendor);
             }
         }
@@ -84,10 +89,16 @@ impl Unbacked {
     }
 }
 
-/// The free bytes below `room`; `None` without a current report. The FAT itself shows that a vendor is offline.
-fn reported_free(turn: &Turn<'_>, rows: &impl Read, room: &ReservedRoom) -> Result<Option<u64>, Error> {
-    let is_online = query::vendor(rows, room.vendor)?.is_some_and(|row| row.state == VendorState::Healthy);
+/// The free bytes below `room`. `None` without a report, and where the FAT already shows that the space is unusable: the
+/// reservation then keeps its claim in case the vendor returns.
+fn reported_free(
+    turn: &Turn<'_>,
+    rows: &impl Read,
+    class: &ClassRow,
+    room: &ReservedRoom,
+) -> Result<Option<u64>, Error> {
+    let is_counted = reservation::is_kept_at(rows, class, room)? > 0;
     let reported = turn.leadership.load_of(room.vendor).reported_free;
     let free = reported.get(&room.device_class).copied().unwrap_or(0);
-    Ok((is_online && !reported.is_empty()).then_some(free))
+    Ok((is_counted && !reported.is_empty()).then_some(free))
 }

@@ -301,16 +301,7 @@ pub(in crate::api::admin) fn route(
         ("kms", "") => Route::KmsKeys,
         ("upgrade", "") if method == Method::POST => Route::FinalizeUpgrade,
         ("upgrade", "") => Route::Upgrade,
-        ("fat", "object") => Route::FatOfObject,
-        ("fat", "user") => Route::FatOfUser,
-        ("fat", "lost") => Route::FatLost,
-        ("fat", "history") => Route::FatHistory,
-        ("fat", "why") => Route::FatWhy,
-        ("fat", "what-if") => Route::FatWhatIf,
-        ("fat", "proof") => Route::FatProof,
-        ("fat", of) if of.starts_with("vendor/") => {
-            Route::FatOfVendor(vendor(of.trim_start_matches("vendor/"))?)
-        }
+        ("fat", of) => fat_route(of)?,
         ("classes", "") => Route::Classes,
         ("classes", name) if method == Method::POST => Route::UpdateClass(name.to_owned()),
         ("classes", name) if method == Method::DELETE => Route::DeleteClass(name.to_owned()),
@@ -364,6 +355,21 @@ pub(in crate::api::admin) fn route(
             message,
         ))
     }
+}
+
+/// The route of a path below `/v1/fat/`.
+fn fat_route(path: &str) -> Result<Route> {
+    Ok(match path {
+        "object" => Route::FatOfObject,
+        "user" => Route::FatOfUser,
+        "lost" => Route::FatLost,
+        "history" => Route::FatHistory,
+        "why" => Route::FatWhy,
+        "what-if" => Route::FatWhatIf,
+        "proof" => Route::FatProof,
+        of if of.starts_with("vendor/") => Route::FatOfVendor(vendor(of.trim_start_matches("vendor/"))?),
+        _ => return Err(no_route()),
+    })
 }
 
 fn no_route() -> AdminError {

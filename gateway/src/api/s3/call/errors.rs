@@ -7,6 +7,7 @@ use crate::data::put::PutError;
 use crate::error::{Error, METAD_OVERLOADED};
 use tracing::{error, warn};
 use ullage_model::fat::class::BUILT_IN;
+use ullage_model::ids::ReservationId;
 use ullage_model::limits;
 use ullage_model::rejection::{Rejection, ReservationProblem};
 
@@ -152,22 +153,7 @@ fn of_rejection(rejection: &Rejection) -> S3Error {
             ErrorCode::InvalidRequest,
             "The bytes were copied too often already. Store them again.",
         ),
-        Rejection::Reservation { reservation, problem } => {
-            let code = match problem {
-                ReservationProblem::Unknown => ErrorCode::NoSuchReservation,
-                ReservationProblem::Foreign => ErrorCode::AccessDenied,
-                ReservationProblem::OfClass(_) => ErrorCode::InvalidStorageClass,
-                ReservationProblem::Expired | ReservationProblem::Returned => ErrorCode::ReservationEnded,
-                ReservationProblem::UsedUp => ErrorCode::ReservationUsedUp,
-                ReservationProblem::Short => ErrorCode::ServiceUnavailable,
-            };
-            let error = S3Error::new(code, format!("{reservation} {problem}."))
-                .with("Reservation", reservation.to_string());
-            match problem {
-                ReservationProblem::Short => error.because(Refusal::Vendors),
-                _ => error,
-            }
-        }
+        Rejection::Reservation { reservation, problem } => of_reservation(*reservation, problem),
         Rejection::Identity(problem) => problem.into(),
         Rejection::Encryption(problem) => problem.into(),
         Rejection::Lifecycle(problem) => problem.into(),
@@ -195,6 +181,23 @@ fn of_rejection(rejection: &Rejection) -> S3Error {
             error!(%rejection, "the metadata service refused what a gateway should not ask");
             ErrorCode::InternalError.into()
         }
+    }
+}
+
+fn of_reservation(reservation: ReservationId, problem: &ReservationProblem) -> S3Error {
+    let code = match problem {
+        ReservationProblem::Unknown => ErrorCode::NoSuchReservation,
+        ReservationProblem::Foreign => ErrorCode::AccessDenied,
+        ReservationProblem::OfClass(_) => ErrorCode::InvalidStorageClass,
+        ReservationProblem::Expired | ReservationProblem::Returned => ErrorCode::ReservationEnded,
+        ReservationProblem::UsedUp => ErrorCode::ReservationUsedUp,
+        ReservationProblem::Short => ErrorCode::ServiceUnavailable,
+    };
+    let error =
+        S3Error::new(code, format!("{reservation} {problem}.")).with("Reservation", reservation.to_string());
+    match problem {
+        ReservationProblem::Short => error.because(Refusal::Vendors),
+        _ => error,
     }
 }
 
