@@ -30,8 +30,9 @@ pub(crate) const HUNG_TICKS: u32 = 12;
 const WRITE_TICKS: u32 = 120;
 /// New pieces avoid a device whose current write has taken this many ticks, so that few of them hold intake memory there.
 const STALLED_TICKS: u32 = 2;
-/// How long after the start of a space query callers wait for it before they use the previous result.
-const QUERY_WAIT: Duration = Duration::from_millis(100);
+/// How long after the start of a space query callers wait for it before they use the previous result. They do not wait for
+/// a device whose previous query took longer than this, so a slow or hung device delays only one heartbeat.
+const QUERY_WAIT: Duration = Duration::from_millis(750);
 /// A successful call that took this long counts as progress. A faster one may have been served from the page cache.
 const UNCACHED: Duration = Duration::from_millis(100);
 /// Calls that may wait for one device at the same time.
@@ -54,6 +55,8 @@ struct State {
     space: Option<Space>,
     /// When the running space query began.
     query: Option<Instant>,
+    /// The last space query took longer than [`QUERY_WAIT`].
+    slow: bool,
     /// Ticks since the device last made progress.
     silent_ticks: u32,
     /// Ticks since the running write began.
@@ -149,8 +152,10 @@ impl Monitor {
         drop(state);
         let monitor = Arc::clone(self);
         threads.spawn_blocking(move || {
+            let begun = Instant::now();
             let space = monitor.device.space();
             let mut state = lock(&monitor.state);
+            state.slow = begun.elapsed() > QUERY_WAIT;
             (state.space, state.query, state.silent_ticks) = (Some(space), None, 0);
             drop(state);
             monitor.changed.notify_all();
@@ -166,6 +171,7 @@ impl Monitor {
         let mut state = lock(&self.state);
         while let Some(begun) = state.query.filter(|_| !self.is_hung()) {
             let wait = match state.space {
+                Some(_) if state.slow => break,
                 Some(_) => QUERY_WAIT.saturating_sub(begun.elapsed()),
                 None => TICK,
             };

@@ -33,18 +33,33 @@ const MIB: u64 = 1 << 20;
 /// A file system in memory, unmounted when it is dropped.
 struct Mount(PathBuf);
 
+/// Announces that a test is skipped. Under `CI=true` that is a failure.
+fn skip(reason: &str) -> Option<Mount> {
+    assert_ne!(std::env::var("CI").as_deref(), Ok("true"), "{reason}");
+    eprintln!("SKIPPED: {reason}");
+    None
+}
+
 impl Mount {
-    /// Returns `None` without root, unless `CI=true`, where no test may be skipped.
+    /// Returns `None` without root.
     fn new(path: PathBuf, kind: &str, options: &str) -> Option<Self> {
         if !rustix::process::geteuid().is_root() {
-            assert_ne!(std::env::var("CI").as_deref(), Ok("true"), "mounting needs root");
-            eprintln!("SKIPPED: mounting needs root");
-            return None;
+            return skip("mounting needs root");
         }
         std::fs::create_dir_all(&path).unwrap();
         let mut mount = Command::new("mount");
         mount.args(["-t", kind, "-o", options, kind]).arg(&path);
         assert!(mount.status().unwrap().success());
+        Some(Self(path))
+    }
+
+    /// Serves this file system at `path` through FUSE, which has no `fallocate`. The server ends with the unmount.
+    fn through_fuse(&self, path: PathBuf) -> Option<Self> {
+        std::fs::create_dir_all(&path).unwrap();
+        let Ok(status) = Command::new("bindfs").arg(&self.0).arg(&path).status() else {
+            return skip("bindfs is not installed");
+        };
+        assert!(status.success());
         Some(Self(path))
     }
 
@@ -226,6 +241,39 @@ async fn devices_become_writable_again_after_the_index_ran_out_of_space() {
     running.stop().await;
     let running = start_on(dir.path(), vec![Arc::new(device.restarted())], &metad).await;
     assert_eq!(present(&running).await, [copies[1], copy(1, 2)]);
+    running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_file_system_without_preallocation_rejects_writes_and_still_deletes() {
+    let dir = TempDir::new().unwrap();
+    let Some(disk) = Mount::new(dir.path().join("disk"), "tmpfs", "size=200m") else {
+        return;
+    };
+    let Some(_fuse) = disk.through_fuse(dir.path().join("device-0")) else {
+        return;
+    };
+    let metad = FakeMetad::new(1);
+    let running = start(dir.path(), 1, &metad).await;
+    let copies: Vec<CopyId> = (0..10).map(|counter| copy(1, counter)).collect();
+    for copy in &copies {
+        put_ok(&running.agent, *copy, 200_000, 1).await;
+    }
+    disk.fill();
+    let rejected = put(&running.agent, copy(1, 10), &stored(200_000, 1), 200_000, 1).await;
+    assert!(matches!(rejected, Err(ChunkRefusal::Full { .. })), "{rejected:?}");
+    // The segment ends at a block boundary, so the tombstones need the reserve, as does moving the last copy.
+    metad.erase_and_wait(&running.agent, &copies[..9]).await;
+    until("compaction frees space", || disk.free() > MIB).await;
+    disk.empty();
+    wait_for_state(&running, DeviceState::Healthy).await;
+    put_ok(&running.agent, copy(1, 11), 200_000, 1).await;
+    running.stop().await;
+
+    std::fs::remove_dir_all(dir.path().join("agent/index")).unwrap();
+    let running = start(dir.path(), 1, &metad).await;
+    assert_eq!(present(&running).await, [copies[9], copy(1, 11)]);
+    check_copy(&running.agent, copies[9], 200_000).await;
     running.stop().await;
 }
 

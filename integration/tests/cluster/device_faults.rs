@@ -27,7 +27,7 @@ struct FuseMount {
 
 impl FuseMount {
     async fn new(bindfs: &Path, backing: &Path, path: PathBuf) -> anyhow::Result<Self> {
-        std::fs::create_dir(&path)?;
+        std::fs::create_dir_all(&path)?;
         let unmounted = std::fs::metadata(&path)?.dev();
         let server = Command::new(bindfs).arg("-f").arg(backing).arg(&path).spawn();
         let server = server.context("start bindfs")?;
