@@ -59,12 +59,14 @@ impl Metad {
                 vendors.push((row.vendor, query::vendor_plan(&rows, row.vendor)?));
             }
             let counts = query::chunk_counts(&rows)?;
+            // A statement of its own releases the lock, which the health checks take too.
+            let waiting = leadership.moves.lock().waiting.clone();
             Ok(UpkeepReply {
                 chunks: (level >= UPKEEP_LEVEL).then_some(counts),
                 surveying: query::survey(&rows)?.is_some(),
                 vendors: vendors.into_iter().map(of_vendor).collect(),
                 moves: leadership.moves.done(),
-                waiting: leadership.moves.lock().waiting.clone().into_iter().collect(),
+                waiting: waiting.into_iter().collect(),
                 oldest_ms: oldest(&rows)?,
                 backup: query::backup_time(&rows)?,
                 health: Some(crate::health::bounded(self.evaluate_health(&leadership, &rows)?)),
