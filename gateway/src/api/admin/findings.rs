@@ -82,10 +82,14 @@ impl NoQuorum {
 
 /// The response of `/v1/status` to a failed query: with the finding `metadata_no_quorum` if no leader responded.
 pub(super) fn status_error(error: Error) -> AdminError {
-    let has_no_leader = matches!(error, Error::Unavailable(_));
-    let mut error = AdminError::from(error);
-    error.health = has_no_leader.then(|| Box::new(NoQuorum::new()));
-    error
+    match error {
+        // A session renewal that times out has an unknown outcome, but a status request changes nothing.
+        Error::Unavailable(reason) | Error::OutcomeUnknown(reason) => AdminError {
+            health: Some(Box::new(NoQuorum::new())),
+            ..AdminError::from(Error::Unavailable(reason))
+        },
+        other => other.into(),
+    }
 }
 
 /// Findings about chunks, for a leader that reports none.

@@ -30,9 +30,9 @@ pub(super) async fn status(call: &Call, s3: Option<String>) -> Result<Status> {
         tracing::debug!(error = error.message, "how copies do is not told");
     });
     let mut shown = Status::new(&status, room, upkeep.ok(), s3);
-    let controls = call.store.move_controls().await?;
+    let controls = call.store.move_controls().await.map_err(status_error)?;
     (shown.repair, shown.rebalance) = (controls.repair.into(), controls.rebalance.into());
-    shown.lifecycle = call.store.lifecycle_status().await?;
+    shown.lifecycle = call.store.lifecycle_status().await.map_err(status_error)?;
     shown.outbox = super::targets::status(call).await?;
     shown.inventories = InventoryStatus::of(&call.store).await?;
     Ok(shown)
