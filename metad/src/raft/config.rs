@@ -84,6 +84,9 @@ impl GroupConfig {
             enable_pre_vote: Some(true),
             // A restarted leader whose committed mark was lost with the power must not lead on without a vote.
             enable_leader_restore: Some(alone),
+            // Damage in a follower's write-ahead file looks like a power cut, and shortens its log. Without this, the leader
+            // never resends the entries that the follower had acknowledged, and the follower is stuck until the next election.
+            allow_log_reversion: Some(true),
             // Both by bytes, see `retention`.
             snapshot_policy: SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: u64::MAX,

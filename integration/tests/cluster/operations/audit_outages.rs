@@ -26,10 +26,11 @@ async fn outages_are_excused_and_a_distrusted_vendor_stays_until_it_is_replaced(
 
     store.cluster.agents[0].kill()?;
     wait_for_more(&store, "offline").await?;
-    store.cluster.agents[0].restart().await?;
+    // The vendor starts before its disk is mounted.
     let device = store.cluster.devices(0).pop().context("no device")?;
     let unmounted = device.with_extension("unmounted");
     std::fs::rename(&device, &unmounted)?;
+    store.cluster.agents[0].spawn()?;
     wait_for_more(&store, "cannot_tell").await?;
     std::fs::rename(&unmounted, &device)?;
     let row = wait_for_more(&store, "passed").await?;

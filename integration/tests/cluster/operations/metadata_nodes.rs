@@ -1,17 +1,19 @@
 //! Metadata nodes whose disk is full or damaged, and their replacement at another address.
 
+use std::path::PathBuf;
+
 use anyhow::{Context as _, ensure};
 use rustix::fs::{FallocateFlags, fallocate};
 use ullage_integration::admin_json::Member;
 use ullage_integration::clients::skip;
-use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
-use ullage_integration::faults::{FileSystem, LoopFileSystem, ruin};
+use ullage_integration::cluster::{AgentPlan, Cluster, Node, Plan};
+use ullage_integration::faults::{FileSystem, LoopFileSystem, flip_bit, ruin};
 use ullage_integration::http1::Body;
 use ullage_integration::process::visit_files;
 use ullage_integration::s3::Request;
 use ullage_integration::{seed, settle};
 
-use super::fixture::{BUCKET, Fixture, TIMEOUT, edit_settings, plan};
+use super::fixture::{BUCKET, Fixture, TIMEOUT, edit_settings, json, plan};
 
 /// A node refuses new data when less than an eighth of a small disk is free.
 const DISK_BYTES: u64 = 1 << 30;
@@ -105,6 +107,56 @@ async fn node_with_a_damaged_log_stops_and_is_replaced_at_another_address() -> a
     store.read_all().await
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn follower_catches_up_after_damage_to_its_write_ahead_file() -> anyhow::Result<()> {
+    let three_nodes = Plan {
+        metads: 3,
+        ..plan(vec![AgentPlan::default(); 2], "")
+    };
+    let mut store = Fixture::start("damaged_write_ahead_file", three_nodes).await?;
+    store.store(5).await?;
+    let follower = (store.cluster.wait_for_leader(0).await? + 1) % 3;
+    wait_until_caught_up(&store).await?;
+
+    let node = &mut store.cluster.metads[follower];
+    node.kill()?;
+    let newest = log_files(node, "log").pop().context("no write-ahead file")?;
+    flip_bit(&newest, newest.metadata()?.len() / 4 * 3, 0)?;
+    node.spawn()?;
+    store.store(1).await?;
+    wait_until_caught_up(&store).await?;
+    store.cluster.metads[follower].wait_ready(TIMEOUT).await?;
+    store.read_all().await
+}
+
+/// Waits until every node has the entries that the leader has now.
+async fn wait_until_caught_up(store: &Fixture) -> anyhow::Result<()> {
+    let mut target = None;
+    settle::until(TIMEOUT, async || {
+        let list = json(&store.admin, &["metad", "list"])?;
+        let members = list["members"].as_array().context("no members")?;
+        let indexes = || members.iter().map(|member| member["matched_index"].as_u64());
+        target = target.or(indexes().max().flatten());
+        ensure!(
+            target.is_some() && indexes().all(|index| index >= target),
+            "{list}"
+        );
+        Ok(())
+    })
+    .await
+}
+
+/// Returns the files of a node's log database that have this extension, oldest first.
+fn log_files(node: &Node, extension: &str) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    visit_files(&node.data().join("raft-log"), &mut |path| {
+        if path.extension().is_some_and(|found| found == extension) {
+            files.push(path.to_owned());
+        }
+    });
+    files
+}
+
 /// Damages the tables of a node's log, and checks that the node refuses to start and keeps them.
 async fn damage_log(store: &mut Fixture, index: usize) -> anyhow::Result<()> {
     let node = &mut store.cluster.metads[index];
@@ -112,12 +164,7 @@ async fn damage_log(store: &mut Fixture, index: usize) -> anyhow::Result<()> {
     node.stop().await?;
     node.restart().await?;
     node.stop().await?;
-    let mut tables = Vec::new();
-    visit_files(&node.data().join("raft-log"), &mut |path| {
-        if path.extension().is_some_and(|extension| extension == "sst") {
-            tables.push(path.to_owned());
-        }
-    });
+    let tables = log_files(node, "sst");
     ensure!(!tables.is_empty(), "the log has no table");
     let mut random = seed::generator(store.seed, 1);
     for table in &tables {
