@@ -189,10 +189,12 @@ impl State {
         if step.end == StepEnd::Offline && scrub.damage_found {
             return;
         }
-        tracing::info!(
-            %device, copies = scrub.copies, damaged = scrub.damaged, complete = !scrub.offline,
-            "urgent scrub ended"
-        );
+        let (copies, damaged, complete) = (scrub.copies, scrub.damaged, !scrub.offline);
+        if scrub.damage_found {
+            tracing::warn!(%device, copies, damaged, complete, "urgent scrub ended; check the disk of this device");
+        } else {
+            tracing::info!(%device, copies, complete, "urgent scrub ended without finding damage");
+        }
         if self.running.remove(index).repeat && step.end == StepEnd::Finished {
             tracing::warn!(%device, "new damage appeared during the urgent scrub; scrubbing the device again");
             self.start_after_damage(new_pass(device));
