@@ -88,12 +88,14 @@ fn excluded(left_out: &LeftOut) -> String {
 }
 
 fn space_low(inputs: &Inputs<'_, impl Read>) -> Option<Finding> {
-    let online = inputs
+    let mut online = inputs
         .vendors
         .iter()
-        .filter(|(row, _)| row.state == VendorState::Healthy);
-    let mut rooms = online.flat_map(|(_, rooms)| rooms).peekable();
-    rooms.peek()?;
+        .filter(|(row, _)| row.state == VendorState::Healthy)
+        .peekable();
+    // An empty vendor on a full file system has no rows, and counts as full.
+    online.peek()?;
+    let rooms = online.flat_map(|(_, rooms)| rooms);
     let (mut free, mut capacity) = (0u64, 0u64);
     for (_, room) in rooms {
         // Leased space counts as free, because the leader recalls leases before it refuses a write.
