@@ -180,7 +180,17 @@ async fn only_classes_in_use_affect_health_and_planned_work_is_named() -> anyhow
     run(&admin, &["class", "set", "UNUSED", "--copies", "5"]).await?;
     run(&admin, &["class", "set", "WIDE", "--copies", "4"]).await?;
     put(&cluster, "wide", "WIDE", content).await?;
+    run(&admin, &["class", "set", "WIDE", "--copies", "5"]).await?;
+    expect(&admin, "class_", &["class_unwritable WIDE".to_owned()]).await?;
+    expect(&admin, "data_", &["data_under_replicated ".to_owned()]).await?;
+    expect(&admin, "repair_", &["repair_blocked ".to_owned()]).await?;
+    run(&admin, &["class", "set", "WIDE", "--copies", "4"]).await?;
     admin.wait_until_healthy(TIMEOUT).await?;
+
+    expect(&admin, "backup_", &["backup_missing ".to_owned()]).await?;
+    let backups = tempfile::tempdir()?;
+    run(&admin, &["backup", &backups.path().to_string_lossy()]).await?;
+    expect(&admin, "backup_", &[]).await?;
 
     run(&admin, &["vendor", "maintenance", "vendor-1", "--for", "1h"]).await?;
     cluster.agents[0].kill()?;
@@ -232,6 +242,14 @@ async fn only_classes_in_use_affect_health_and_planned_work_is_named() -> anyhow
     run(&admin, &["vendor", "cancel", "vendor-1"]).await?;
     run(&admin, &["vendor", "drain", "vendor-2", "--force"]).await?;
     expect(&admin, "vendor_", &["vendor_drained vendor-2".to_owned()]).await?;
+    settle::until(TIMEOUT, async || {
+        ensure!(
+            cluster.agents[1].daemon.log()?.contains("vendor_drained"),
+            "the vendor has not logged its finding"
+        );
+        Ok(())
+    })
+    .await?;
     admin.wait_until_healthy(TIMEOUT).await
 }
 
