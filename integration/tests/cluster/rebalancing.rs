@@ -19,8 +19,9 @@ const RATE: u64 = 2 * MIB;
 /// How long a state must last to count as stable: several turns of the leader's moves task.
 const STABLE: Duration = Duration::from_secs(3);
 /// Classes that must keep their copies off the new vendor, each for another reason.
-const PINNED: [(&str, [&str; 2]); 4] = [
+const PINNED: [(&str, [&str; 2]); 5] = [
     ("REGION", ["--regions", "here"]),
+    ("ZONES", ["--zones", "2"]),
     ("PRICE", ["--max-price", "5"]),
     ("DEVICES", ["--device-class", "ssd"]),
     ("LATENCY", ["--max-latency", "10s"]),
@@ -161,14 +162,6 @@ async fn a_new_vendor_is_filled_within_the_class_rules_and_the_limit() -> anyhow
         .await?;
         pinned.extend(store(&cluster, seed, class, 6).await?);
     }
-    run(
-        &admin,
-        &[
-            "class", "set", "ZONES", "--copies", "2", "--chunk", "1MiB", "--zones", "2",
-        ],
-    )
-    .await?;
-    let zoned = store(&cluster, seed, "ZONES", 4).await?;
     let movable = store(&cluster, seed, "STANDARD", 24).await?;
 
     run(&admin, &["rebalance", "pause"]).await?;
@@ -178,7 +171,8 @@ async fn a_new_vendor_is_filled_within_the_class_rules_and_the_limit() -> anyhow
         device_capacity: 4096 * MIB,
         device_class: "hdd".to_owned(),
         region: "there".to_owned(),
-        zone: Some("zone-vendor-1".to_owned()),
+        // A vendor without a zone does not count as one.
+        zone: Some(String::new()),
         price: 10,
         ..AgentPlan::default()
     })?;
@@ -202,7 +196,7 @@ async fn a_new_vendor_is_filled_within_the_class_rules_and_the_limit() -> anyhow
     })
     .await?;
     for name in ["vendor-1", "vendor-2"] {
-        ensure!(vendor(&admin, name).await?.1 < 52, "{name} has given nothing");
+        ensure!(vendor(&admin, name).await?.1 < 54, "{name} has given nothing");
     }
     wait_for_finding(&admin, "rebalancing_paused", None).await?;
     run(&admin, &["rebalance", "limit", "none"]).await?;
@@ -228,20 +222,13 @@ async fn a_new_vendor_is_filled_within_the_class_rules_and_the_limit() -> anyhow
         Ok(before)
     })
     .await?;
-    ensure!(ended.moved_copies <= 28, "some chunks moved twice: {ended:?}");
+    ensure!(ended.moved_copies <= 24, "some chunks moved twice: {ended:?}");
 
     for (key, _) in &pinned {
         ensure!(!holders(&admin, key).await?.contains(&new), "{key} has moved");
     }
-    let (other_zone, _) = vendor(&admin, "vendor-2").await?;
-    for (key, _) in &zoned {
-        ensure!(
-            holders(&admin, key).await?.contains(&other_zone),
-            "{key} is in one zone"
-        );
-    }
     cluster.settle(0).await?;
-    for (key, content) in movable.iter().chain(&zoned) {
+    for (key, content) in &movable {
         cluster.s3(0).check(BUCKET, key, *content).await?;
     }
     Ok(())
