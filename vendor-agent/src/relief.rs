@@ -97,7 +97,8 @@ impl Agent {
         }
     }
 
-    /// Some copies on `devices` that the FAT names for good, from behind `after` on.
+    /// Some copies on `devices`, starting after `after`. Copies of open leases are included, because a lease can stay open for
+    /// minutes; the leader skips those that are not in the FAT yet.
     async fn copies_on(
         self: &Arc<Self>,
         devices: &[DeviceId],
@@ -110,7 +111,6 @@ impl Agent {
             *after = page.last().filter(|_| page.len() == PAGE).map(|last| last.copy);
             let lies_there = |entry: &&CopyEntry| {
                 entry.erased.is_empty()
-                    && self.leases.is_closed(entry.copy.lease)
                     && entry
                         .pieces
                         .iter()

@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use rustix::fs::{FallocateFlags, fallocate};
@@ -18,7 +18,8 @@ use ullage_integration::{seed, settle};
 
 const MIB: u64 = 1 << 20;
 const BUCKET: &str = "shared";
-const LIMIT: Duration = Duration::from_secs(120);
+/// Shorter than the life of an idle gateway's lease, which offloading must not wait for.
+const LIMIT: Duration = Duration::from_secs(100);
 const KEEP_FREE: u64 = 128 * MIB;
 const BELOW_KEEP_FREE: &str = "device_below_keep_free";
 
@@ -148,19 +149,22 @@ async fn the_owner_can_fill_the_disk_while_copies_move_away() -> anyhow::Result<
         goal > disk.owners_bytes + disk.free()?,
         "the owner's data would fit without offloading"
     );
-    let mut read = 0;
+    let (mut read, mut progress) = (0, Instant::now());
     while disk.owners_bytes + STEP <= goal {
         // The owner slows down on a loaded machine instead of racing the vendor.
-        settle::until(LIMIT, async || {
-            let free = disk.free()?;
-            ensure!(free >= 3 * STEP, "the vendor leaves only {free} bytes free");
-            Ok(())
-        })
-        .await?;
-        disk.owner_appends(STEP)?;
-        let key = (read % OBJECTS).to_string();
-        s3.check(BUCKET, &key, content(read % OBJECTS)).await?;
+        let free = disk.free()?;
+        if free >= 3 * STEP {
+            disk.owner_appends(STEP)?;
+            progress = Instant::now();
+        }
+        ensure!(
+            progress.elapsed() < LIMIT,
+            "the vendor leaves only {free} bytes free"
+        );
+        let number = read % OBJECTS;
+        s3.check(BUCKET, &number.to_string(), content(number)).await?;
         read += 1;
+        tokio::time::sleep(Duration::from_millis(200)).await;
     }
     settle::until(LIMIT, async || {
         let vendors = admin.vendors()?;
