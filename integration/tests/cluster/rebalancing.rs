@@ -130,7 +130,8 @@ async fn resume_within_limit(
 fn plan(metads: usize, vendors: usize) -> Plan {
     let agent = AgentPlan {
         devices: 1,
-        device_capacity: 192 * MIB,
+        // 192 MiB of it are usable.
+        device_capacity: 320 * MIB,
         ..AgentPlan::default()
     };
     Plan {

@@ -261,9 +261,10 @@ async fn space_moves_from_a_disk_that_its_owner_fills() -> anyhow::Result<()> {
     };
     // Declared after the disk, so that the vendor stops before the disk is unmounted.
     let mut cluster = cluster;
-    start(&mut cluster).await?;
+    let admin = start(&mut cluster).await?;
 
     let reserved = Reserved::begin(&cluster).await?;
+    admin.run(&["vendor", "maintenance", SPARE, "--for", "1h"])?;
     let owners_file = File::create(disk.0.path().join("owners-file"))?;
     fallocate(
         owners_file,
@@ -271,7 +272,7 @@ async fn space_moves_from_a_disk_that_its_owner_fills() -> anyhow::Result<()> {
         0,
         disk.0.free_bytes()? - MIB / 2,
     )?;
-    reserved.fails_over("the owner has filled the disk").await
+    reserved.is_short_until_the_spare_returns(&cluster).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -288,7 +289,7 @@ async fn space_moves_from_a_failed_device_beside_a_working_one() -> anyhow::Resu
     edit_settings(&cluster.agents[0], "[[device]]", &devices)?;
     let admin = start(&mut cluster).await?;
     admin.run(&["vendor", "maintenance", SPARE, "--for", "1h"])?;
-    let create = ["reserve", "create", "--size", "256MiB", "--for", "1h"];
+    let create = ["reserve", "create", "--size", "80MiB", "--for", "1h"];
     let name = settle::until(settle::deadline(), async || admin.reservation(&create))
         .await?
         .reservation;
@@ -298,7 +299,13 @@ async fn space_moves_from_a_failed_device_beside_a_working_one() -> anyhow::Resu
     settle::until(settle::deadline(), async || {
         put(&cluster.s3(0), "probe", &[]).await?;
         let shown = admin.reservation(&["reserve", "show", &name])?;
-        ensure!(shown.short >= 64 * MIB && shown.left > 0, "{shown:?}");
+        // Of the working device, 64 MiB are usable.
+        let mut parts = shown.vendors.iter();
+        let is_released = parts.all(|part| part.name != FAILING || part.reserved <= 64 * MIB);
+        ensure!(
+            is_released && shown.state == "short" && shown.left > 0,
+            "{shown:?}"
+        );
         Ok(())
     })
     .await?;

@@ -103,8 +103,13 @@ impl Metad {
         let Some(class) = class else {
             return Ok(Err(Shortage::NoSuchClass(row.class)));
         };
+        // Space that the list shows as missing is not leased: the write would only fail at the vendor.
+        let mut rooms = row.rooms;
+        for room in &mut rooms {
+            room.bytes = reservation::is_kept_at(&rows, &class, room).map_err(unavailable)?;
+        }
         let load = kept(leadership);
-        choose_reserved_rows(&rows, &class, &row.rooms, &choice(request), &load).map_err(unavailable)
+        choose_reserved_rows(&rows, &class, &rooms, &choice(request), &load).map_err(unavailable)
     }
 
     /// The leases that have what is left of a reservation, if a provisional FAT could be made when they give it back.

@@ -159,7 +159,7 @@ fn a_clock_that_is_behind_makes_no_life_older_than_the_one_before() {
 }
 
 /// Makes a user in `account`, or an account, and answers the id of the user or the root.
-fn make(world: &mut World, account: Option<AccountId>, name: &str) -> UserId {
+pub(crate) fn make(world: &mut World, account: Option<AccountId>, name: &str) -> UserId {
     let name = name.to_owned();
     let key = NewKey {
         access_key: name.clone(),

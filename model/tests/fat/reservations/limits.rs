@@ -61,7 +61,7 @@ fn a_share_is_of_the_space_that_the_class_can_still_use() {
     );
 
     // Another account gets half of what is left, not half of the capacity.
-    let other = ullage_model::namespace::identity::AccountId(1).root();
+    let other = crate::epochs::make(&mut world, None, "other");
     assert_eq!(try_reserve(&mut world, session, wanted(other, 25)), half);
     reserve(&mut world, session, wanted(other, 15));
 }
