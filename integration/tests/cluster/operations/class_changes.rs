@@ -79,6 +79,8 @@ async fn copies_move_after_a_class_change_as_what_if_predicts() -> anyhow::Resul
             .await
             .context(constraints)?;
         store.admin.wait_until_well(TIMEOUT).await?;
+        // A vendor that is still deleting its copy of a chunk is not eligible for a new one.
+        store.cluster.settle(0).await?;
     }
 
     // One vendor leaves the region of the class, and another enters it.
