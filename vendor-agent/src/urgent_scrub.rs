@@ -239,9 +239,7 @@ impl Agent {
             tracing::warn!(device = %step.device, %error, "cannot continue the urgent scrub; retrying");
             sleep(RETRY_INTERVAL).await;
         }
-        while (step.damaged.iter()).any(|copy| lock(&self.damaged).contains_key(copy)) {
-            sleep(POLL_INTERVAL).await;
-        }
+        self.wait_until_reported(&step.damaged).await;
         if step.end == StepEnd::Offline {
             if lock(&self.data_dir).lost_devices().contains(&step.device) {
                 step.end = StepEnd::Lost;
@@ -263,6 +261,9 @@ impl Agent {
         let mut page = self.workers.blocking(move || fat.list(after, PAGE)).await??;
         page.retain(|entry| entry.copy.lease < pass.end);
         if page.is_empty() {
+            if pass.progress.damage_found {
+                self.report_missing_copies().await?;
+            }
             step.end = StepEnd::Finished;
         }
         for entry in page {
@@ -292,6 +293,30 @@ impl Agent {
             step.after = Some(entry.copy);
         }
         Ok(())
+    }
+
+    /// A record whose header is damaged drops out of the index when the device is replayed after a crash. The scrub reads
+    /// only what the index lists, so such copies are found by comparing the index with the FAT.
+    async fn report_missing_copies(self: &Arc<Self>) -> Result<(), AgentError> {
+        let compared = self.compare_once().await?;
+        if let Some(missing) = compared
+            .map(|compared| compared.missing)
+            .filter(|missing| *missing > 0)
+        {
+            tracing::warn!(
+                missing,
+                "the urgent scrub found that copies are missing from the index"
+            );
+            let pending: Vec<CopyId> = lock(&self.damaged).keys().copied().collect();
+            self.wait_until_reported(&pending).await;
+        }
+        Ok(())
+    }
+
+    async fn wait_until_reported(&self, copies: &[CopyId]) {
+        while copies.iter().any(|copy| lock(&self.damaged).contains_key(copy)) {
+            sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Unlike [`Agent::note_failed`], this starts no scrub, and waits instead of dropping the copy if the report is full.

@@ -27,7 +27,7 @@ fn plan(metads: usize, settings: &str) -> Plan {
     let agent = AgentPlan {
         devices: 1,
         device_capacity: 400 << 20,
-        settings: settings.to_owned(),
+        settings: format!("{settings}shutdown_patience_s = 0\n"),
         ..AgentPlan::default()
     };
     Plan {
@@ -54,8 +54,9 @@ fn edit_settings(node: &Node, old: &str, new: &str) -> anyhow::Result<()> {
     Ok(std::fs::write(node.settings(), text.replace(old, new))?)
 }
 
+/// The agent is not killed, because it would then rebuild its index without the ruined records, and not read them.
 async fn restart_with(node: &mut Node, old: &str, new: &str) -> anyhow::Result<()> {
-    node.kill()?;
+    node.stop().await?;
     edit_settings(node, old, new)?;
     node.restart().await
 }
