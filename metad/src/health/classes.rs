@@ -91,7 +91,8 @@ fn space_low(inputs: &Inputs<'_, impl Read>) -> Option<Finding> {
     let mut online = inputs
         .vendors
         .iter()
-        .filter(|(row, _)| row.state == VendorState::Healthy)
+        // A vendor that has only just enrolled has not reported its devices yet.
+        .filter(|(row, _)| row.state == VendorState::Healthy && !row.devices.is_empty())
         .peekable();
     // An empty vendor on a full file system has no rows, and counts as full.
     online.peek()?;

@@ -26,12 +26,18 @@ pub(super) struct Nodes(Vec<Node>);
 impl Nodes {
     pub(super) fn read(metad: &Metad, leadership: &Leadership) -> Self {
         let state = &leadership.health;
-        let nodes = metad.group.members().members.into_iter().map(|member| Node {
+        let members = metad.group.members().members;
+        // A new leader has had no response from any node yet, and one that has just stepped down has forgotten them.
+        let still_leads = members
+            .iter()
+            .any(|member| member.leads && member.node == metad.node())
+            && metad.group.term_led() == Some(leadership.term);
+        let expects_responses = still_leads && state.is_past_warm_up();
+        let nodes = members.into_iter().map(|member| Node {
             is_voter: member.voter,
-            // A new leader has had no response from any node yet.
             is_offline: member
                 .silent_ms
-                .map_or(state.is_past_warm_up(), |ms| ms >= OFFLINE_AFTER_MS),
+                .map_or(expects_responses, |ms| ms >= OFFLINE_AFTER_MS),
             is_full: match member.node == metad.node() {
                 true => metad.space().is_low(),
                 false => state.is_disk_full(member.node),

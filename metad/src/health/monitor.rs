@@ -62,6 +62,9 @@ async fn round(metad: &Arc<Metad>, leadership: &Arc<Leadership>, log: &mut Findi
         sleep(WARM_UP_POLL_INTERVAL).await;
         return Ok(());
     };
+    if metad.group.term_led() != Some(leadership.term) {
+        return Ok(());
+    }
     if state.began.elapsed() >= LOG_DELAY {
         log_changes(log, &report.findings, state.began.elapsed());
     }

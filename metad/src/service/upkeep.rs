@@ -74,7 +74,12 @@ impl Metad {
                 scrubs: leadership.soft.scrub_reports(),
             })
         };
-        read().map_err(unavailable)
+        let reply = read().map_err(unavailable)?;
+        // A node that has stepped down meanwhile no longer knows which metadata nodes respond.
+        if self.group.term_led() != Some(leadership.term) {
+            return Err(self.not_leader().into());
+        }
+        Ok(reply)
     }
 }
 
