@@ -238,6 +238,7 @@ async fn devices_become_writable_again_after_the_index_ran_out_of_space() {
     data.empty();
     wait_for_state(&running, DeviceState::Healthy).await;
     put_ok(&running.agent, copy(1, 2), 5000, 1).await;
+    assert_eq!(present(&running).await, [copies[1], copy(1, 2)]);
     running.stop().await;
     let running = start_on(dir.path(), vec![Arc::new(device.restarted())], &metad).await;
     assert_eq!(present(&running).await, [copies[1], copy(1, 2)]);

@@ -5,8 +5,9 @@
 //! overlay in memory, which readers merge with the database. This is as safe as the memtable: the index has no write-ahead log,
 //! and whatever a crash loses is replayed from the segments.
 //!
-//! [`Disk::recover`] writes the overlay to the database once that accepts writes. After `ENOSPC` RocksDB resumes automatically,
-//! by writing the memtable to a new file. After other errors it does not, so a failed sync is never taken for a success.
+//! When there is space again, [`Disk::recover`] reopens the database and writes the overlay to it. RocksDB's automatic resume is
+//! not relied on, because it can wait forever for a flush that keeps being aborted. All unflushed rows go to new files, so a
+//! failed sync is never taken for a success.
 
 use super::LookupError;
 use crate::error::AgentError;
@@ -16,6 +17,7 @@ use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError};
+use std::time::{Duration, Instant};
 
 /// Rows by key; `None` deletes a row.
 pub(super) type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
@@ -26,6 +28,9 @@ const OVERLAY_BYTES_MAX: usize = 128 * 1024 * 1024;
 const ENTRY_BYTES: usize = 96;
 /// Free space below which opening for writing is not attempted. Each failed attempt leaves files behind.
 const REOPEN_BYTES: u64 = 4 * 1024 * 1024;
+
+/// Pause after a recovery that failed although there was space.
+const RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 /// A RocksDB with an overlay.
 pub(super) struct Disk {
@@ -42,6 +47,16 @@ struct State {
     /// The database was opened for writing.
     writable: bool,
     overlay: Changes,
+    /// When the last recovery failed.
+    failed_at: Option<Instant>,
+}
+
+impl Drop for Disk {
+    fn drop(&mut self) {
+        if let Some(db) = self.exclusive().db.take() {
+            close(db);
+        }
+    }
 }
 
 impl Disk {
@@ -57,6 +72,7 @@ impl Disk {
             db: opened?,
             writable,
             overlay: Changes::new(),
+            failed_at: None,
         };
         Ok(Self {
             path: path.to_owned(),
@@ -182,22 +198,50 @@ impl Disk {
 
     /// Leaves the degraded state if the database can be written again.
     pub(super) fn recover(&self) -> Result<(), AgentError> {
-        if !self.shared().writable {
-            let parent = self.path.parent().unwrap_or(&self.path);
-            let found = rustix::fs::statvfs(parent)
-                .map_err(|error| AgentError::file("query the free space of", parent)(error.into()))?;
-            if found.f_blocks > 0 && found.f_bavail * found.f_frsize < REOPEN_BYTES {
-                return Ok(());
-            }
-            // The overlay is relative to what is on disk, so a corrupt database must not be discarded here.
-            let db = DB::open(&self.options, &self.path)?;
-            let mut state = self.exclusive();
-            (state.db, state.writable) = (Some(db), true);
+        let parent = self.path.parent().unwrap_or(&self.path);
+        let found = rustix::fs::statvfs(parent)
+            .map_err(|error| AgentError::file("query the free space of", parent)(error.into()))?;
+        let is_full = found.f_blocks > 0 && found.f_bavail * found.f_frsize < REOPEN_BYTES;
+        let failed_at = self.shared().failed_at;
+        if is_full || failed_at.is_some_and(|at| at.elapsed() < RETRY_PAUSE) {
+            return Ok(());
         }
+        let reopened = self.close_failed().and_then(|()| self.reopen());
+        self.exclusive().failed_at = reopened.is_err().then(Instant::now);
+        reopened
+    }
+
+    /// Replaces a database that has failed by a read-only one. The rows of its memtables move to the overlay.
+    fn close_failed(&self) -> Result<(), AgentError> {
+        let state = self.shared();
+        let Some(failed) = state.db.as_ref().filter(|_| state.writable) else {
+            return Ok(());
+        };
+        let stored = DB::open_for_read_only(&self.options, &self.path, false)?;
+        let unflushed = difference(failed, &stored)?;
+        drop(state);
+        let mut state = self.exclusive();
+        for (key, row) in unflushed {
+            state.overlay.entry(key).or_insert(row);
+        }
+        state.writable = false;
+        let failed = state.db.replace(stored);
+        drop(state);
+        if let Some(failed) = failed {
+            close(failed);
+        }
+        Ok(())
+    }
+
+    /// Opens the database for writing and persists the overlay.
+    fn reopen(&self) -> Result<(), AgentError> {
+        // The overlay is relative to what is on disk, so a corrupt database must not be discarded here.
+        let db = DB::open(&self.options, &self.path)?;
+        let mut state = self.exclusive();
+        (state.db, state.writable) = (Some(db), true);
+        drop(state);
         let state = self.shared();
         if let Some(db) = &state.db {
-            // While the database is stopped this fails before the large batch is built.
-            db.flush()?;
             db.write_without_wal(batch(&state.overlay))?;
             db.flush()?;
         }
@@ -207,6 +251,47 @@ impl Disk {
         self.degraded.store(false, Ordering::Release);
         tracing::info!(path = %self.path.display(), "the index is writable again");
         Ok(())
+    }
+}
+
+/// Closing waits for an automatic resume, which in turn may wait until background work is cancelled.
+fn close(db: DB) {
+    db.cancel_all_background_work(true);
+}
+
+/// Returns the changes that turn the rows of `stored` into those of `current`. Reads both completely.
+fn difference(current: &DB, stored: &DB) -> Result<Changes, rocksdb::Error> {
+    let [mut new, mut old] = [current, stored].map(|db| {
+        let mut options = ReadOptions::default();
+        options.set_total_order_seek(true);
+        options.fill_cache(false);
+        let mut rows = db.raw_iterator_opt(options);
+        rows.seek_to_first();
+        rows
+    });
+    let mut changes = Changes::new();
+    loop {
+        // An iterator that has failed looks like one that has ended.
+        new.status()?;
+        old.status()?;
+        match (new.item(), old.item()) {
+            (Some((key, row)), Some((old_key, old_row))) if key == old_key => {
+                if row != old_row {
+                    changes.insert(key.to_vec(), Some(row.to_vec()));
+                }
+                new.next();
+                old.next();
+            }
+            (Some((key, row)), other) if other.is_none_or(|(old_key, _)| key < old_key) => {
+                changes.insert(key.to_vec(), Some(row.to_vec()));
+                new.next();
+            }
+            (_, Some((old_key, _))) => {
+                changes.insert(old_key.to_vec(), None);
+                old.next();
+            }
+            (_, None) => return Ok(changes),
+        }
     }
 }
 
