@@ -87,8 +87,10 @@ impl Agent {
     }
 
     async fn show(self: &Arc<Self>, order: &AuditOrder) -> Result<Excerpt, NotShown> {
+        // After a crash, the index lacks the newest copies of a device until that device is mounted and replayed.
+        let is_index_complete = self.devices.away().is_empty();
         let refused = |refusal| match refusal {
-            ChunkRefusal::NotFound(_) => NotShown::NotHere,
+            ChunkRefusal::NotFound(_) if is_index_complete => NotShown::NotHere,
             ChunkRefusal::CopyDamaged(_) => NotShown::Damaged,
             _ => NotShown::NotNow,
         };
