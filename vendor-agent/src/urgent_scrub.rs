@@ -87,10 +87,9 @@ impl UrgentScrubs {
         orders.damaged.truncate(DAMAGED_PER_ORDER);
         let mut inbox = lock(&self.inbox);
         inbox.next_lease = next_lease;
-        if inbox.orders != orders {
-            inbox.orders = orders;
-            self.work.notify_one();
-        }
+        inbox.orders = orders;
+        // Also without new orders: a device that has returned may have damaged records.
+        self.work.notify_one();
     }
 
     /// The report for a heartbeat of an agent whose `urgent_scrub_rate` is `rate`.
@@ -137,6 +136,9 @@ impl Agent {
                 stepping.clear();
             }
             self.accept_damage(&mut state, &mut known).await;
+            for device in self.fat.take_damaged_devices() {
+                state.records_damaged(device, |device| self.new_pass(device));
+            }
             let is_due = !state.running.is_empty() && saved.elapsed() >= SAVE_INTERVAL;
             let has_changed = state.differs_beyond_progress(&lock(&scrubs.published));
             if has_changed || is_due {

@@ -228,3 +228,34 @@ async fn scrubs_survive_restarts_and_leader_changes() -> anyhow::Result<()> {
     );
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damaged_records_found_at_a_start_are_repaired_before_the_store_is_healthy() -> anyhow::Result<()> {
+    let seed = seed::announce("damaged_records_found_at_a_start");
+    let mut cluster = Cluster::start(plan(1, "")).await?;
+    store(&cluster, seed).await?;
+    cluster.agents[0].kill()?;
+    // The rebuilt index has none of the copies, so reading every indexed copy finds nothing.
+    std::fs::remove_dir_all(cluster.agents[0].data().join("index"))?;
+    let mut random = seed::generator(seed, 1);
+    for segment in layout::segment_files(&cluster.devices(0)[0]) {
+        ruin(&segment, &mut random)?;
+    }
+    cluster.agents[0].spawn()?;
+    settle::until(settle::deadline(), async || {
+        let log = cluster.agents[0].daemon.log()?;
+        ensure!(log.contains("urgent scrub ended"), "no scrub has ended");
+        Ok(())
+    })
+    .await?;
+    cluster.admin(0).wait_until_healthy(settle::deadline()).await?;
+
+    cluster.agents[1].kill()?;
+    let s3 = cluster.s3(0);
+    for number in 0..OBJECTS {
+        let key = format!("object-{number}");
+        let content = Content::new(seed, &key, 60_000);
+        settle::until(settle::deadline(), async || s3.check(BUCKET, &key, content).await).await?;
+    }
+    Ok(())
+}

@@ -131,6 +131,8 @@ pub struct LocalFat {
     /// Leases whose copies have not all been judged, and how many batches have brought pieces of theirs. Held for
     /// moments only, so that async callers may look.
     unsettled: Shared<BTreeMap<LeaseId, u64>>,
+    /// See [`LocalFat::take_damaged_devices`].
+    damaged_devices: Shared<BTreeSet<DeviceId>>,
 }
 
 impl LocalFat {
@@ -150,6 +152,7 @@ impl LocalFat {
             turn: Shared::default(),
             segments: Shared::default(),
             unsettled: Shared::default(),
+            damaged_devices: Shared::default(),
         };
         fat.load()?;
         Ok(fat)
@@ -218,10 +221,19 @@ impl LocalFat {
                     }
                 })
         });
-        match (scanned, failed) {
-            (_, Some(error)) => Err(error),
-            (scanned, None) => Ok(scanned?),
+        if let Some(error) = failed {
+            return Err(error);
         }
+        let summary = scanned?;
+        if summary.damaged_bytes > 0 {
+            lock(&self.damaged_devices).insert(id);
+        }
+        Ok(summary)
+    }
+
+    /// The devices on which a replay has found damaged records since the last call.
+    pub(crate) fn take_damaged_devices(&self) -> BTreeSet<DeviceId> {
+        std::mem::take(&mut lock(&self.damaged_devices))
     }
 
     /// Up to where `device` is in the index.

@@ -156,6 +156,17 @@ impl State {
         }
     }
 
+    /// The replay of `device` has skipped damaged records.
+    pub(super) fn records_damaged(&mut self, device: DeviceId, new_pass: impl Fn(DeviceId) -> Pass) {
+        let mut running = self.running.iter_mut();
+        if let Some(pass) = running.find(|pass| pass.progress.device == device) {
+            pass.progress.damage_found = true;
+        } else {
+            tracing::warn!(%device, "found damaged records; starting an urgent scrub of their device");
+            self.start_after_damage(new_pass(device));
+        }
+    }
+
     fn start_after_damage(&mut self, mut pass: Pass) {
         pass.progress.damage_found = true;
         self.running.push(pass);

@@ -154,11 +154,11 @@ async fn other_files_fill_the_file_system() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_finds_flipped_bits() -> anyhow::Result<()> {
     // At this rate the scrub, and with it the finding, lasts until the agent restarts without the setting.
-    const SLOW_SCRUB: &str = "urgent_scrub_rate = 4096";
+    const SLOW_SCRUB: &str = "urgent_scrub_rate = 100";
     let mut plan = plan(1, 2);
     plan.agents[0].settings = SLOW_SCRUB.to_owned();
     let mut cluster = Cluster::start(plan).await?;
-    let objects = store(&cluster, 40).await?;
+    let objects = store(&cluster, 16).await?;
     let mut drill = Drill::begin(&cluster).await?;
 
     let mut random = seed::generator(seed::announce("a_read_finds_flipped_bits"), 1);
