@@ -110,11 +110,14 @@ async fn an_increase_waits_for_approval() -> anyhow::Result<()> {
     restart_with(&mut cluster, 10).await?;
     expect(&admin, name, (10, None), None).await?;
     is_refused(&admin, "vendor approve-price vendor-1", "no price increase").await?;
-    let prices = billed(&admin).await?;
-    ensure!(
-        !prices.is_empty() && prices.iter().all(|price| *price == 10),
-        "{prices:?}"
-    );
+    // The first line of the settlement may not have been written yet.
+    let prices = settle::until(WITHIN, async || {
+        let prices = billed(&admin).await?;
+        ensure!(!prices.is_empty(), "nothing has been billed");
+        Ok(prices)
+    })
+    .await?;
+    ensure!(prices.iter().all(|price| *price == 10), "{prices:?}");
 
     restart_with(&mut cluster, 12).await?;
     succeeds(&admin, "vendor approve-price vendor-1 --price 12").await?;

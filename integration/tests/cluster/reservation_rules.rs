@@ -62,6 +62,11 @@ fn create(admin: &Admin, size: &str, options: &[&str]) -> anyhow::Result<Reserva
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reservations_follow_the_documented_rules() -> anyhow::Result<()> {
+    // Small, so that the remote vendor has the most free space on a machine with little free disk space too.
+    let local = AgentPlan {
+        device_capacity: 1 << 30,
+        ..AgentPlan::default()
+    };
     let remote = AgentPlan {
         device_capacity: 8 << 30,
         price: 10,
@@ -70,7 +75,7 @@ async fn reservations_follow_the_documented_rules() -> anyhow::Result<()> {
     };
     let cluster = Cluster::start(Plan {
         metads: 1,
-        agents: vec![AgentPlan::default(), AgentPlan::default(), remote],
+        agents: vec![local.clone(), local, remote],
         gateways: 1,
         // A vendor that is late on a loaded machine must not make a reservation fail.
         metad_settings: "vendors.stale_ms = 50000".to_owned(),
