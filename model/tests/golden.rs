@@ -20,6 +20,8 @@ mod commands;
 mod encryption;
 #[path = "golden/grants.rs"]
 mod grants;
+#[path = "golden/health.rs"]
+mod health;
 #[path = "golden/identity.rs"]
 mod identity;
 #[path = "golden/layouts.rs"]
