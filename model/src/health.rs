@@ -97,6 +97,8 @@ codes! {
     SpaceLow = "space_low", Warning, unhealthy: false;
     /// No gateway has a session, so no S3 request is served.
     NoGateway = "no_gateway", Critical, unhealthy: true;
+    /// A gateway can connect to no vendor, so it can neither read nor write chunks.
+    GatewayIsolated = "gateway_isolated", Critical, unhealthy: true;
 
     /// A vendor sends no heartbeats.
     VendorOffline = "vendor_offline", Warning, unhealthy: true;

@@ -1,4 +1,4 @@
-//! Vendors that send heartbeats, but to which no gateway can connect.
+//! Vendors that send heartbeats but to which no gateway can connect, and gateways that can connect to no vendor.
 
 use super::Inputs;
 use crate::leader::reachability::Unreachable;
@@ -20,6 +20,22 @@ pub(super) fn verdict(inputs: &Inputs<'_, impl Read>, row: &VendorRow) -> Option
 }
 
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) {
+    let now = inputs.metad.clock().now();
+    let isolated = inputs.leadership.soft.reachability.isolated_gateways(now);
+    if let Some(example) = isolated.first() {
+        findings.push(Finding::new(
+            Code::GatewayIsolated,
+            Subject::Cluster,
+            format!(
+                "{} cannot connect to any vendor, for example to {}: {}",
+                super::text::count(isolated.len() as u64, "gateway"),
+                example.address,
+                example.error
+            ),
+            "Allow TCP connections from the gateways to the vendors, or correct the vendors' `advertise` settings. \
+             `ullage admin path` shows the connections of the gateway that it is run against.",
+        ));
+    }
     for (row, _) in inputs.vendors {
         let Some(Unreachable { error, .. }) = verdict(inputs, row) else {
             continue;

@@ -107,9 +107,16 @@ pub(super) struct ClassSearch {
     found: BTreeMap<String, Evidence>,
     schedule: Schedule,
     position: Option<Evidence>,
+    /// A whole pass has ended since the search began.
+    has_searched_all: bool,
 }
 
 impl ClassSearch {
+    /// Whether the first pass is under way, so that a class without evidence may still be in use.
+    pub(super) fn is_undecided(&self) -> bool {
+        self.position.is_some() && !self.has_searched_all
+    }
+
     pub(super) fn evidence(&self, class: &str) -> Option<Evidence> {
         self.found.get(class).cloned()
     }
@@ -123,10 +130,12 @@ impl ClassSearch {
                 self.found.remove(class);
                 // The class was in use a moment ago and probably still is, so its finding must not lapse.
                 self.schedule = Schedule::default();
+                self.has_searched_all = false;
             }
         }
         if wanted.iter().all(|class| self.found.contains_key(class)) {
             (self.schedule, self.position) = (Schedule::default(), None);
+            self.has_searched_all = false;
             return Ok(false);
         }
         if !self.schedule.begin_step() {
@@ -134,6 +143,7 @@ impl ClassSearch {
         }
         self.position = class_usage::search(rows, self.position.as_ref(), ROWS_PER_STEP, &mut self.found)?;
         if self.position.is_none() {
+            self.has_searched_all = true;
             self.schedule.end_pass();
         }
         Ok(self.position.is_some())

@@ -99,7 +99,10 @@ impl HealthState {
     }
 
     pub(super) fn is_class_in_use(&self, rows: &impl Read, class: &str) -> Result<bool, StoreError> {
-        let evidence = lock(&self.classes).evidence(class);
-        evidence.map_or(Ok(false), |evidence| evidence.uses(rows, class))
+        let (evidence, is_undecided) = {
+            let search = lock(&self.classes);
+            (search.evidence(class), search.is_undecided())
+        };
+        evidence.map_or(Ok(is_undecided), |evidence| evidence.uses(rows, class))
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! A vendor is declared unreachable when every gateway that reports on it has failed for [`FAILING_FOR`] while its
 //! heartbeats arrived. Failures during a restart or a pause of the vendor therefore do not count, and one gateway with a
-//! broken network cannot take a vendor out of service. A gateway that reaches none of several vendors is ignored. Only a
-//! successful check or another address ends the verdict.
+//! broken network cannot take a vendor out of service. A gateway that reaches none of several vendors is itself
+//! reported as isolated, and its failures do not count. Only a successful check or another address ends the verdict.
 //!
 //! The verdict is not replicated. Its effect, the vendor's state in the FAT, is. A new leader does not know why a vendor
 //! is stale or dead, so it leaves that state alone while the gateways report failures, until one has reached the vendor.
@@ -24,6 +24,12 @@ struct Report {
     received: Duration,
     reached: BTreeSet<VendorId>,
     failed: BTreeMap<VendorId, FailedChecks>,
+}
+
+impl Report {
+    fn is_isolated(&self) -> bool {
+        self.reached.is_empty() && self.failed.len() > 1
+    }
 }
 
 /// That a vendor is unreachable, and why.
@@ -78,8 +84,7 @@ impl Inner {
             }
             let failed = report.failed.get(&row.vendor);
             let failed = failed.filter(|failed| failed.address == row.characteristics.address);
-            let is_isolated = report.reached.is_empty() && report.failed.len() > 1;
-            if let Some(failed) = failed.filter(|_| !is_isolated) {
+            if let Some(failed) = failed.filter(|_| !report.is_isolated()) {
                 failures.push((report.received, failed));
             }
         }
@@ -94,19 +99,32 @@ impl Inner {
         verdict.filter(|verdict| expects_connections(row) && verdict.address == row.characteristics.address)
     }
 
+    /// Whether the checks, reported at `received`, failed for [`FAILING_FOR`] while the vendor's heartbeats arrived.
+    fn failed_while_running(&self, failed: &FailedChecks, received: Duration) -> bool {
+        let heartbeats = self
+            .vendors
+            .get(&failed.vendor)
+            .and_then(|vendor| vendor.heartbeats);
+        heartbeats.is_some_and(|(first_heartbeat, last_heartbeat)| {
+            let from = received.saturating_sub(Duration::from_millis(failed.first_ago_ms));
+            let until = received.saturating_sub(Duration::from_millis(failed.last_ago_ms));
+            until
+                .min(last_heartbeat)
+                .saturating_sub(from.max(first_heartbeat))
+                >= FAILING_FOR
+        })
+    }
+
     fn new_verdict(&self, row: &VendorRow, now: Duration) -> Option<Unreachable> {
-        let (first_heartbeat, last_heartbeat) = self.vendors.get(&row.vendor)?.heartbeats?;
         let Checks::Failed(failures) = self.checks(row, now) else {
             return None;
         };
         let mut failed_before = Duration::MAX;
         for (received, failed) in &failures {
-            let first_ago = Duration::from_millis(failed.first_ago_ms);
-            let from = received.saturating_sub(first_ago).max(first_heartbeat);
-            let until = received.saturating_sub(Duration::from_millis(failed.last_ago_ms));
-            if until.min(last_heartbeat).saturating_sub(from) < FAILING_FOR {
+            if !self.failed_while_running(failed, *received) {
                 return None;
             }
+            let first_ago = Duration::from_millis(failed.first_ago_ms);
             failed_before = failed_before.min(first_ago + now.saturating_sub(*received));
         }
         Some(Unreachable {
@@ -169,6 +187,19 @@ impl Reachability {
         }
         inner.vendors.get_mut(&row.vendor)?.verdict.clone_from(&verdict);
         verdict
+    }
+
+    /// One failure of each gateway that can connect to no vendor, although at least one is running.
+    pub(crate) fn isolated_gateways(&self, now: Duration) -> Vec<FailedChecks> {
+        let inner = self.lock();
+        let reports = inner.reports.values();
+        let isolated =
+            reports.filter(|report| report.is_isolated() && now.saturating_sub(report.received) < REPORT_TTL);
+        let examples = isolated.filter_map(|report| {
+            let mut failures = report.failed.values();
+            failures.find(|failed| inner.failed_while_running(failed, report.received))
+        });
+        examples.cloned().collect()
     }
 
     /// The verdict on the vendor, if it is unreachable.

@@ -399,7 +399,17 @@ impl Metad {
             let successor = self
                 .led_now()
                 .and_then(|leadership| leadership.health.successor());
-            match self.group.hand_over(successor, patience).await {
+            let timeout = if successor.is_some() {
+                patience / 2
+            } else {
+                patience
+            };
+            let mut handed = self.group.hand_over(successor, timeout).await;
+            if handed.is_err() && successor.is_some() {
+                // The preferred node may have stopped since it was chosen.
+                handed = self.group.hand_over(None, timeout).await;
+            }
+            match handed {
                 Ok(to) => tracing::info!(to = format!("{to:016x}"), "another node leads"),
                 // Nothing is amiss: the others elect, or they all stop with this one.
                 Err(error) => tracing::info!(%error, "the leadership is not handed over"),

@@ -31,6 +31,7 @@ const DAMAGED: Row = row(Code::DeviceDamaged, "UllageCopiesDamaged");
 const UNREADABLE: Row = row(Code::DataUnreadable, "UllageHealthFinding");
 const OFFLINE: Row = row(Code::VendorOffline, "UllageHealthFinding");
 const UNREACHABLE: Row = row(Code::VendorUnreachable, "UllageHealthFinding");
+const ISOLATED: Row = row(Code::GatewayIsolated, "UllageHealthFinding");
 const DISK_FULL: Row = row(Code::MetadataDiskFull, "UllageMetadataDiskFull");
 const NODE_OFFLINE: Row = row(Code::MetadataNodeOffline, "UllageMetadataQuorumAtRisk");
 const LOST: Row = row(Code::VendorLost, "UllageVendorDead");
@@ -97,6 +98,12 @@ fn restart_with(node: &mut Node, old: &str, new: &str) -> anyhow::Result<()> {
     node.kill()?;
     edit_settings(node, old, new)?;
     node.spawn()
+}
+
+/// The setting that advertises the port on which `agent` listens, and one that advertises a closed port.
+fn advertised(agent: &Node) -> (String, String) {
+    let setting = |address| format!("advertise = \"{address}\"");
+    (setting(agent.address), setting(agent.host.at(9329)))
 }
 
 /// An ext4 file system of 512 MiB, with the directory of its image.
@@ -222,8 +229,7 @@ async fn the_advertised_port_of_a_vendor_is_closed() -> anyhow::Result<()> {
     let mut drill = Drill::begin(&cluster).await?;
 
     let agent = &mut cluster.agents[0];
-    let open = format!("advertise = \"{}\"", agent.address);
-    let closed = format!("advertise = \"{}\"", agent.host.at(9329));
+    let (open, closed) = advertised(agent);
     restart_with(agent, &open, &closed)?;
     drill.expect(&cluster, &[(UNREACHABLE, &["vendor-1"])]).await?;
     settle::until(ready_deadline(), async || {
@@ -239,6 +245,33 @@ async fn the_advertised_port_of_a_vendor_is_closed() -> anyhow::Result<()> {
     .await?;
 
     restart_with(&mut cluster.agents[0], &closed, &open)?;
+    drill.end(&cluster).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_advertised_ports_of_all_vendors_are_closed() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(plan(1, 2)).await?;
+    let mut drill = Drill::begin(&cluster).await?;
+
+    for agent in &mut cluster.agents {
+        let (open, closed) = advertised(agent);
+        restart_with(agent, &open, &closed)?;
+    }
+    drill.expect_in_metrics(&cluster, &[ISOLATED]).await?;
+    settle::until(ready_deadline(), async || {
+        let status = cluster.admin(0).status()?;
+        ensure!(
+            !status.healthy && status.finding(ISOLATED.code.name()).is_some(),
+            "{status:?}"
+        );
+        Ok(())
+    })
+    .await?;
+
+    for agent in &mut cluster.agents {
+        let (open, closed) = advertised(agent);
+        restart_with(agent, &closed, &open)?;
+    }
     drill.end(&cluster).await
 }
 

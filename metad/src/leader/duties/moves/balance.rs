@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use ullage_model::fat::move_controls::MOVE_CONTROLS_LEVEL;
 use ullage_model::fat::moves;
-use ullage_model::fat::rows::{ClassRow, CopyPlace, Health, MoveReason, StoredChunk};
+use ullage_model::fat::rows::{ClassRow, CopyPlace, Health, MoveReason, StoredChunk, VendorState};
 use ullage_model::fat::{chunks, placement, query};
 use ullage_model::ids::{CopyId, VendorId};
 use ullage_model::store::Read;
@@ -201,7 +201,12 @@ impl Moves {
         inner: &mut Inner,
     ) -> Result<Planned, Error> {
         // Offloading must find a free slot at any time.
-        let is_offloading = !look.turn.leadership.soft.reliefs().is_empty();
+        let mut is_offloading = false;
+        for (vendor, _) in look.turn.leadership.soft.reliefs() {
+            // The last request of a vendor that went offline is remembered.
+            let row = query::vendor(look.rows, vendor)?;
+            is_offloading |= row.is_some_and(|row| row.state == VendorState::Healthy);
+        }
         let slots = if is_offloading { 1 } else { IN_FLIGHT_MAX };
         let is_busy = inner.len() >= slots || inner.in_flight().any(|copy| copy.why != MoveReason::Balance);
         // Below this level the operator could not pause it.
