@@ -204,7 +204,9 @@ impl Compactor {
                 continue;
             }
             let row = rows.get(&info.segment).copied().unwrap_or_default();
-            let recheck = memory.removals >= seen + if urgent { 1 } else { REMOVALS_TO_RECHECK };
+            // While the index is degraded, compaction keeps every tombstone, so rewriting them frees nothing.
+            let recheck = !self.fat.is_degraded()
+                && memory.removals >= seen + if urgent { 1 } else { REMOVALS_TO_RECHECK };
             let needed = row.live + if recheck { 0 } else { row.control };
             let garbage = info.allocated.saturating_sub(needed);
             let share = if urgent { 64 } else { GARBAGE_SHARE };

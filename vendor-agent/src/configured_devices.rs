@@ -138,7 +138,7 @@ impl Agent {
         let fat = Arc::clone(&self.fat);
         let recovered = self.workers.blocking(move || fat.recover()).await;
         if let Err(error) = recovered.and_then(|recovered| recovered) {
-            tracing::debug!(%error, "the index still cannot be written");
+            tracing::warn!(%error, "the index still cannot be written");
         }
     }
 

@@ -413,6 +413,8 @@ impl Agent {
                     wanted.retain(|copy| inner.erase.get(copy) == Some(&true));
                 }
                 let mut remaining = self.remaining(batch.clone()).await?;
+                // Only wanted copies are wiped, so no receipt may name the others.
+                remaining.extend(batch.iter().filter(|copy| !wanted.contains(copy)).copied());
                 wanted.retain(|copy| !remaining.contains(copy));
                 remaining.extend(self.wipe(wanted).await?);
                 Ok::<_, AgentError>(remaining)

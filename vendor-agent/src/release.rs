@@ -50,6 +50,10 @@ impl Agent {
         if away.is_empty() {
             return Ok(BTreeSet::new());
         }
+        // An aborted write of any of them may still complete on a hung device, and is in no index.
+        if away.iter().any(|device| self.devices.is_hung(*device)) {
+            return Ok(copies.into_iter().collect());
+        }
         let fat = Arc::clone(&self.fat);
         self.workers
             .blocking(move || {

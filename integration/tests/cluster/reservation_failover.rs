@@ -111,7 +111,7 @@ impl Reserved {
     }
 
     /// After a fault while the spare vendor is in maintenance: the reservation is short until that ends.
-    async fn is_short_until_the_spare_returns(self, cluster: &Cluster) -> anyhow::Result<()> {
+    async fn stays_short_until_the_spare_returns(self, cluster: &Cluster) -> anyhow::Result<()> {
         let short = wait_until(&self.admin, &self.name, |it| it.state == "short" && it.left == 0).await?;
         ensure!(short.used + short.short == short.bytes, "{short:?}");
         let headers = [(HEADER, self.name.as_str())];
@@ -205,7 +205,7 @@ async fn space_moves_from_a_vendor_that_dies_or_leaves() -> anyhow::Result<()> {
     let reserved = Reserved::begin(&cluster).await?;
     admin.run(&["vendor", "maintenance", SPARE, "--for", "1h"])?;
     cluster.agents[0].kill()?;
-    reserved.is_short_until_the_spare_returns(&cluster).await
+    reserved.stays_short_until_the_spare_returns(&cluster).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -235,7 +235,7 @@ async fn space_moves_from_a_vendor_that_still_sends_heartbeats() -> anyhow::Resu
         Ok(())
     })
     .await?;
-    reserved.is_short_until_the_spare_returns(&cluster).await
+    reserved.stays_short_until_the_spare_returns(&cluster).await
 }
 
 /// Moves the device of the failing vendor to a file system of 512 MiB. Returns that, with the directory of its image.
@@ -272,7 +272,7 @@ async fn space_moves_from_a_disk_that_its_owner_fills() -> anyhow::Result<()> {
         0,
         disk.0.free_bytes()? - MIB / 2,
     )?;
-    reserved.is_short_until_the_spare_returns(&cluster).await
+    reserved.stays_short_until_the_spare_returns(&cluster).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

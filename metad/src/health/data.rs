@@ -28,7 +28,8 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         add(Code::DataOnLastCopy, cause, WATCH_REPAIR);
     }
     let missing = counts.last + counts.degraded;
-    let is_paused = move_controls::get(inputs.rows)?.repair.paused;
+    let control = move_controls::get(inputs.rows)?.repair;
+    let is_paused = control.paused;
     let waiting = waiting(inputs, &counts).filter(|_| !is_paused);
     if missing > 0 {
         let progress = match (progress(inputs, missing), &waiting) {
@@ -37,7 +38,13 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
             (None, None) if is_paused => "repair is paused".to_owned(),
             (None, None) => "repair is pending".to_owned(),
         };
-        let cause = format!("{} too few copies; {progress}", chunks_have(missing));
+        let limit = control.limit.map_or_else(String::new, |limit| {
+            format!(
+                "; `ullage admin repair limit` is {}/s",
+                ullage_model::units::in_words(limit.get())
+            )
+        });
+        let cause = format!("{} too few copies; {progress}{limit}", chunks_have(missing));
         add(Code::DataUnderReplicated, cause, WATCH_REPAIR);
     }
     if let Some(reasons) = waiting {

@@ -179,7 +179,7 @@ pub(super) async fn upkeep_of(
         }
         shown.push(vendor);
     }
-    let report = reported.unwrap_or_else(|| HealthReport {
+    let report = reported.unwrap_or(HealthReport {
         unreadable: Unreadable {
             chunks: 0,
             scanning: !fallback.is_empty(),

@@ -23,7 +23,7 @@ mod wipe;
 
 use super::direct::Staging;
 use super::file_system::{FileSystem, is_out_of_space, sync_entries};
-use super::keep_free::{KeepFree, OwnerGuard};
+use super::keep_free::{KeepFree, OwnerGuard, OwnerSpace};
 use super::pace::Pace;
 use super::reclaim::Reclaim;
 use super::record::{HEADER_BYTES, Record, RecordBody, is_aligned, place};
@@ -542,9 +542,12 @@ impl Device for DirectoryDevice {
             file_system_free: free,
             allocated,
             share: self.marker_inode.0,
-            owner: self
-                .owner
-                .observe(self.path(), self.measured.load(Ordering::Relaxed), free),
+            owner: match *fault {
+                Some(Fault::Gone(_)) => OwnerSpace::default(),
+                _ => self
+                    .owner
+                    .observe(self.path(), self.measured.load(Ordering::Relaxed), free),
+            },
             fault: fault.clone(),
         }
     }
