@@ -27,7 +27,6 @@ pub mod local_fat;
 mod lost;
 mod metrics;
 mod monitor;
-mod mounts;
 pub mod network;
 mod offering;
 mod opening;

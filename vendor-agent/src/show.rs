@@ -7,10 +7,10 @@
 use crate::agent::{Agent, LocalCopy};
 use crate::config::Config;
 use crate::device::data_dir::{DataDir, private_socket};
+use crate::device::mounts::Mounts;
 use crate::error::AgentError;
 use crate::local_fat::{IndexHome, LocalFat};
 use crate::metrics::Metrics;
-use crate::mounts::Mounts;
 use crate::opening;
 use crate::workers::Workers;
 use std::io;

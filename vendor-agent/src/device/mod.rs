@@ -17,6 +17,7 @@ pub(crate) mod files;
 mod keep_free;
 pub(crate) mod key_copy;
 pub mod memory;
+pub(crate) mod mounts;
 mod pace;
 mod reclaim;
 pub mod record;
