@@ -1,5 +1,6 @@
 //! Urgent scrubs: found damage starts one, `vendor scrub` requests one, and both read from the medium.
 
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::time::Duration;
 
@@ -235,11 +236,14 @@ async fn damaged_records_found_at_a_start_are_repaired_before_the_store_is_healt
     let mut cluster = Cluster::start(plan(1, "")).await?;
     store(&cluster, seed).await?;
     cluster.agents[0].kill()?;
-    // The rebuilt index has none of the copies, so reading every indexed copy finds nothing.
+    // The rebuilt index lacks the overwritten records, so reading every indexed copy does not find them.
     std::fs::remove_dir_all(cluster.agents[0].data().join("index"))?;
-    let mut random = seed::generator(seed, 1);
     for segment in layout::segment_files(&cluster.devices(0)[0]) {
-        ruin(&segment, &mut random)?;
+        let blocks = written_blocks(&segment)?;
+        let file = std::fs::File::options().write(true).open(&segment)?;
+        for block in &blocks[blocks.len() / 3..blocks.len() * 2 / 3] {
+            file.write_all_at(&[0xa5; BLOCK_BYTES], *block)?;
+        }
     }
     cluster.agents[0].spawn()?;
     settle::until(settle::deadline(), async || {

@@ -11,7 +11,7 @@ use ullage_model::store::{Read, StoreError};
 use ullage_model::units::in_words;
 
 /// A gateway renews its session three times per `SESSION_MS`. One that has missed two renewals has stopped.
-const GATEWAY_SILENT_MS: u64 = SESSION_MS * 5 / 6;
+const GATEWAY_SILENT_MS: u64 = SESSION_MS * 2 / 3;
 /// A day, and two hours for a nightly backup to finish.
 const BACKUP_OLD_MS: u64 = 26 * 3_600_000;
 

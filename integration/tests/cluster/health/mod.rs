@@ -100,9 +100,9 @@ fn restart_with(node: &mut Node, old: &str, new: &str) -> anyhow::Result<()> {
     node.spawn()
 }
 
-/// The setting that advertises the port on which `agent` listens, and one that advertises a closed port.
-fn advertised(agent: &Node) -> (String, String) {
-    let setting = |address| format!("advertise = \"{address}\"");
+/// The setting with which `agent` listens on its advertised port, and one that leaves that port closed.
+fn listen_settings(agent: &Node) -> (String, String) {
+    let setting = |address| format!("listen = \"{address}\"");
     (setting(agent.address), setting(agent.host.at(9329)))
 }
 
@@ -229,7 +229,7 @@ async fn the_advertised_port_of_a_vendor_is_closed() -> anyhow::Result<()> {
     let mut drill = Drill::begin(&cluster).await?;
 
     let agent = &mut cluster.agents[0];
-    let (open, closed) = advertised(agent);
+    let (open, closed) = listen_settings(agent);
     restart_with(agent, &open, &closed)?;
     drill.expect(&cluster, &[(UNREACHABLE, &["vendor-1"])]).await?;
     settle::until(ready_deadline(), async || {
@@ -254,7 +254,7 @@ async fn the_advertised_ports_of_all_vendors_are_closed() -> anyhow::Result<()> 
     let mut drill = Drill::begin(&cluster).await?;
 
     for agent in &mut cluster.agents {
-        let (open, closed) = advertised(agent);
+        let (open, closed) = listen_settings(agent);
         restart_with(agent, &open, &closed)?;
     }
     drill.expect_in_metrics(&cluster, &[ISOLATED]).await?;
@@ -269,7 +269,7 @@ async fn the_advertised_ports_of_all_vendors_are_closed() -> anyhow::Result<()> 
     .await?;
 
     for agent in &mut cluster.agents {
-        let (open, closed) = advertised(agent);
+        let (open, closed) = listen_settings(agent);
         restart_with(agent, &closed, &open)?;
     }
     drill.end(&cluster).await
