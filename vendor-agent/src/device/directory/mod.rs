@@ -117,7 +117,7 @@ impl DirectoryDevice {
     /// Opens the device, or makes it if it is new.
     ///
     /// # Errors
-    /// When it is not there, belongs to somebody else, or has no `capacity` on a file system without a size. Nothing is
+    /// When it is missing, belongs to another vendor, or has no `capacity` on a file system without a size. Nothing is
     /// written to a directory that is not the vendor's.
     pub fn open(options: DirectoryOptions) -> Result<Self, AgentError> {
         let path = &options.path;
