@@ -61,6 +61,16 @@ impl Node {
         settings_path(&self.directory)
     }
 
+    /// Replaces `old` with `new` in its settings file.
+    ///
+    /// # Errors
+    /// If the file does not contain `old`, or cannot be read or written.
+    pub fn edit_settings(&self, old: &str, new: &str) -> anyhow::Result<()> {
+        let text = std::fs::read_to_string(self.settings())?;
+        anyhow::ensure!(text.contains(old), "{old} is not in {text}");
+        Ok(std::fs::write(self.settings(), text.replace(old, new))?)
+    }
+
     /// Its data directory.
     #[must_use]
     pub fn data(&self) -> PathBuf {

@@ -269,10 +269,7 @@ async fn full_disks_on_a_majority_of_metadata_nodes_stop_writes_but_not_reads() 
             format!("{:?}", node.data()),
             format!("{:?}", disk.path().join(&node.name)),
         );
-        std::fs::write(
-            node.settings(),
-            std::fs::read_to_string(node.settings())?.replace(&old, &new),
-        )?;
+        node.edit_settings(&old, &new)?;
         expected.push(format!("metadata_disk_full {}", node.address));
     }
     cluster.start_all().await?;

@@ -7,7 +7,7 @@ use anyhow::ensure;
 use rustix::fs::{FallocateFlags, fallocate};
 use ullage_integration::admin_json::{Admin, Reservation};
 use ullage_integration::clients::skip;
-use ullage_integration::cluster::{AgentPlan, Cluster, Node, Plan};
+use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::faults::{FileSystem, LoopFileSystem};
 use ullage_integration::http1::Body;
@@ -174,12 +174,6 @@ async fn start(cluster: &mut Cluster) -> anyhow::Result<Admin> {
     Ok(admin)
 }
 
-fn edit_settings(node: &Node, old: &str, new: &str) -> anyhow::Result<()> {
-    let text = std::fs::read_to_string(node.settings())?;
-    ensure!(text.contains(old), "{old} is not in {text}");
-    Ok(std::fs::write(node.settings(), text.replace(old, new))?)
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn space_moves_from_a_vendor_that_dies_or_leaves() -> anyhow::Result<()> {
     let mut cluster = prepare()?;
@@ -224,7 +218,7 @@ async fn space_moves_from_a_vendor_that_still_sends_heartbeats() -> anyhow::Resu
     let agent = &mut cluster.agents[0];
     let advertise = |address| format!("advertise = \"{address}\"");
     agent.kill()?;
-    edit_settings(agent, &advertise(agent.address), &advertise(agent.host.at(9329)))?;
+    agent.edit_settings(&advertise(agent.address), &advertise(agent.host.at(9329)))?;
     agent.restart().await?;
     // The restart alone may make it stale for a moment, so wait for the cause that lasts.
     settle::until(settle::deadline(), async || {
@@ -249,7 +243,7 @@ fn own_disk(cluster: &Cluster, test: &str) -> anyhow::Result<Option<(LoopFileSys
     let device = disk.path().join("device");
     std::fs::create_dir(&device)?;
     let paths = [cluster.devices(0).remove(0), device].map(|path| format!("{path:?}"));
-    edit_settings(&cluster.agents[0], &paths[0], &paths[1])?;
+    cluster.agents[0].edit_settings(&paths[0], &paths[1])?;
     Ok(Some((disk, directory)))
 }
 
@@ -286,7 +280,7 @@ async fn space_moves_from_a_failed_device_beside_a_working_one() -> anyhow::Resu
     let working = cluster.devices(0).remove(0);
     let devices =
         format!("[[device]]\npath = {working:?}\ncapacity = \"192MiB\"\nclass = \"ssd\"\n\n[[device]]");
-    edit_settings(&cluster.agents[0], "[[device]]", &devices)?;
+    cluster.agents[0].edit_settings("[[device]]", &devices)?;
     let admin = start(&mut cluster).await?;
     admin.run(&["vendor", "maintenance", SPARE, "--for", "1h"])?;
     let create = ["reserve", "create", "--size", "80MiB", "--for", "1h"];

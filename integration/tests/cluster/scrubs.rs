@@ -49,16 +49,10 @@ async fn store(cluster: &Cluster, seed: u64) -> anyhow::Result<()> {
     cluster.admin(0).wait_until_healthy(settle::deadline()).await
 }
 
-fn edit_settings(node: &Node, old: &str, new: &str) -> anyhow::Result<()> {
-    let text = std::fs::read_to_string(node.settings())?;
-    ensure!(text.contains(old), "{old} is not in {text}");
-    Ok(std::fs::write(node.settings(), text.replace(old, new))?)
-}
-
 /// The agent is not killed, because it would then rebuild its index without the ruined records, and not read them.
 async fn restart_with(node: &mut Node, old: &str, new: &str) -> anyhow::Result<()> {
     node.stop().await?;
-    edit_settings(node, old, new)?;
+    node.edit_settings(old, new)?;
     node.restart().await
 }
 
@@ -139,7 +133,7 @@ async fn vendor_scrub_finds_damage_below_a_warm_page_cache() -> anyhow::Result<(
     let mut cluster = Cluster::prepare(plan(1, ""))?;
     let device = disk.path().join("device");
     let planned = format!("{:?}", cluster.devices(0)[0]);
-    edit_settings(&cluster.agents[0], &planned, &format!("{device:?}"))?;
+    cluster.agents[0].edit_settings(&planned, &format!("{device:?}"))?;
     cluster.start_all().await?;
     store(&cluster, seed::announce(name)).await?;
     let admin = cluster.admin(0);

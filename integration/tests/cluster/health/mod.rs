@@ -88,15 +88,9 @@ async fn check_all(cluster: &Cluster, objects: &[(String, Content)]) -> anyhow::
     Ok(())
 }
 
-fn edit_settings(node: &Node, old: &str, new: &str) -> anyhow::Result<()> {
-    let text = std::fs::read_to_string(node.settings())?;
-    ensure!(text.contains(old), "{old} is not in {text}");
-    Ok(std::fs::write(node.settings(), text.replace(old, new))?)
-}
-
 fn restart_with(node: &mut Node, old: &str, new: &str) -> anyhow::Result<()> {
     node.kill()?;
-    edit_settings(node, old, new)?;
+    node.edit_settings(old, new)?;
     node.spawn()
 }
 
@@ -138,7 +132,7 @@ async fn other_files_fill_the_file_system() -> anyhow::Result<()> {
             "path = {:?}\ncapacity = {DEVICE_BYTES}",
             agent.directory.join("d1")
         );
-        edit_settings(agent, &old, &format!("path = {device:?}"))?;
+        agent.edit_settings(&old, &format!("path = {device:?}"))?;
     }
     cluster.start_all().await?;
     let objects = store(&cluster, 4).await?;
@@ -283,8 +277,7 @@ async fn the_disk_of_the_leader_is_full() -> anyhow::Result<()> {
     let mut cluster = Cluster::prepare(plan(3, 2))?;
     let node = &cluster.metads[0];
     let address = node.address.to_string();
-    edit_settings(
-        node,
+    node.edit_settings(
         &format!("{:?}", node.data()),
         &format!("{:?}", disk.0.path().join("data")),
     )?;

@@ -12,7 +12,7 @@ use ullage_integration::daemon::{output_within, ullage};
 use ullage_integration::faults::{clock_off_by, wrong_clock};
 use ullage_integration::{metrics, settle};
 
-use super::fixture::{Fixture, TIMEOUT, edit_settings, plan};
+use super::fixture::{Fixture, TIMEOUT, plan};
 
 const DAY_S: u32 = 24 * 3600;
 /// The first certificate has expired. The second is due for renewal ten seconds later, when its vendor runs again.
@@ -36,7 +36,7 @@ async fn vendors_renew_certificates_that_are_due_or_have_expired() -> anyhow::Re
 
     for (agent, age_s) in cluster.agents.iter_mut().zip(AGES_S) {
         let token = format!("join_token_file = {:?}", agent.directory.join("join-token"));
-        edit_settings(agent, |settings| settings.replace(&token, &setting))?;
+        agent.edit_settings(&token, &setting)?;
         let metad = &mut cluster.metads[0];
         for node in [&mut *metad, &mut *agent] {
             node.environment = clock_off_by(&library, &format!("-{age_s}"));
@@ -51,7 +51,7 @@ async fn vendors_renew_certificates_that_are_due_or_have_expired() -> anyhow::Re
 
     // Only the vendors' own keys can authorize the renewal.
     for node in cluster.metads.iter().chain(&cluster.agents) {
-        edit_settings(node, |settings| settings.replace(&setting, ""))?;
+        node.edit_settings(&setting, "")?;
     }
     cluster.restart_all().await?;
     for agent in &cluster.agents {

@@ -4,7 +4,7 @@ use anyhow::{Context as _, ensure};
 use serde_json::json;
 use ullage_integration::cluster::AgentPlan;
 
-use super::fixture::{Fixture, TIMEOUT, edit_settings, plan};
+use super::fixture::{Fixture, TIMEOUT, plan};
 
 /// Region, price and device class.
 const VENDORS: [(&str, u64, &str); 4] = [
@@ -88,7 +88,7 @@ async fn copies_move_after_a_class_change_as_what_if_predicts() -> anyhow::Resul
     for (index, from, to) in [(1, "eu-west", "uk-south"), (3, "us-east", "eu-west")] {
         let agent = &mut store.cluster.agents[index];
         agent.kill()?;
-        edit_settings(agent, |settings| settings.replace(from, to))?;
+        agent.edit_settings(from, to)?;
         agent.restart().await?;
     }
     store

@@ -10,7 +10,7 @@ use ullage_integration::faults::{FileSystem, LoopFileSystem};
 use ullage_integration::process::disk_bytes;
 use ullage_integration::settle;
 
-use super::fixture::{Fixture, OBJECT_BYTES, TIMEOUT, edit_settings, plan};
+use super::fixture::{Fixture, OBJECT_BYTES, TIMEOUT, plan};
 
 /// The vendor whose disks change. It has a copy of every object, because there are two vendors and two copies.
 const VENDOR: &str = "vendor-1";
@@ -147,11 +147,11 @@ fn reload_devices(store: &Fixture, paths: &[&Path]) -> anyhow::Result<()> {
 }
 
 fn set_devices(agent: &Node, paths: &[&Path]) -> anyhow::Result<()> {
-    edit_settings(agent, |settings| {
-        let general = settings.split("[[device]]").take(1).map(str::to_owned);
-        let devices = paths
-            .iter()
-            .map(|path| format!("[[device]]\npath = {path:?}\ncapacity = \"1GiB\"\n"));
-        general.chain(devices).collect()
-    })
+    let settings = std::fs::read_to_string(agent.settings())?;
+    let general = settings.split("[[device]]").take(1).map(str::to_owned);
+    let devices = paths
+        .iter()
+        .map(|path| format!("[[device]]\npath = {path:?}\ncapacity = \"1GiB\"\n"));
+    let settings: String = general.chain(devices).collect();
+    Ok(std::fs::write(agent.settings(), settings)?)
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use ullage_integration::admin_json::{Admin, DEFAULT_CLASS, Vendor};
-use ullage_integration::cluster::{AgentPlan, Cluster, Node, Plan};
+use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::{Request, S3};
@@ -41,14 +41,6 @@ pub fn lost_keys(admin: &Admin) -> anyhow::Result<Vec<String>> {
     let objects = lost.as_array().with_context(|| format!("not a list: {lost}"))?;
     let keys = objects.iter().filter_map(|object| object["key"].as_str());
     Ok(keys.map(str::to_owned).collect())
-}
-
-/// Rewrites the settings file of a service.
-pub fn edit_settings(node: &Node, edit: impl FnOnce(&str) -> String) -> anyhow::Result<()> {
-    let before = std::fs::read_to_string(node.settings())?;
-    let after = edit(&before);
-    ensure!(after != before, "the settings of {} did not change", node.name);
-    Ok(std::fs::write(node.settings(), after)?)
 }
 
 pub struct Fixture {

@@ -13,7 +13,7 @@ use ullage_integration::process::visit_files;
 use ullage_integration::s3::Request;
 use ullage_integration::{seed, settle};
 
-use super::fixture::{BUCKET, Fixture, TIMEOUT, edit_settings, json, plan};
+use super::fixture::{BUCKET, Fixture, TIMEOUT, json, plan};
 
 /// A node refuses new data when less than an eighth of a small disk is free.
 const DISK_BYTES: u64 = 1 << 30;
@@ -33,9 +33,7 @@ async fn full_metadata_disk_refuses_writes_but_serves_reads_and_deletes() -> any
     let mut cluster = Cluster::prepare(plan(vec![AgentPlan::default(); 2], ""))?;
     let node = &cluster.metads[0];
     let (usual, mounted) = (node.data(), disk.path().join("data"));
-    edit_settings(node, |settings| {
-        settings.replace(&format!("{usual:?}"), &format!("{mounted:?}"))
-    })?;
+    node.edit_settings(&format!("{usual:?}"), &format!("{mounted:?}"))?;
     cluster.start_all().await?;
     let mut store = Fixture::of("full_metadata_disk", cluster).await?;
     store.store(3).await?;
