@@ -142,13 +142,14 @@ async fn the_owner_can_fill_the_disk_while_copies_move_away() -> anyhow::Result<
         "a write was accepted below keep_free"
     );
 
-    let spare = cluster.add_agent(&AgentPlan::default())?;
-    cluster.agents[spare].restart().await?;
+    // Offloading frees space as soon as the spare vendor runs, so this is checked before it starts.
     let goal = empty - UNAVAILABLE;
     ensure!(
         goal > disk.owners_bytes + disk.free()?,
         "the owner's data would fit without offloading"
     );
+    let spare = cluster.add_agent(&AgentPlan::default())?;
+    cluster.agents[spare].restart().await?;
     let (mut read, mut progress) = (0, Instant::now());
     while disk.owners_bytes + STEP <= goal {
         // The owner slows down on a loaded machine instead of racing the vendor.
