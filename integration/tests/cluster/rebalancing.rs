@@ -229,8 +229,10 @@ async fn a_new_vendor_is_filled_within_the_class_rules_and_the_limit() -> anyhow
         ensure!(!holders(&admin, key).await?.contains(&new), "{key} has moved");
     }
     cluster.settle(0).await?;
+    // Only two metadata nodes run, so reads fail while either of them is slow.
+    let s3 = cluster.s3(0);
     for (key, content) in &movable {
-        cluster.s3(0).check(BUCKET, key, *content).await?;
+        settle::until(settle::deadline(), async || s3.check(BUCKET, key, *content).await).await?;
     }
     Ok(())
 }

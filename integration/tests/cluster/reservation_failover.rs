@@ -153,8 +153,9 @@ fn prepare() -> anyhow::Result<Cluster> {
         metads: 1,
         agents: vec![agent(1024, "there"), agent(512, "here"), agent(192, "here")],
         gateways: 1,
-        // No vendor is declared dead during the test: space must move long before that.
-        metad_settings: "vendors.heartbeat_ms = 300\nvendors.stale_ms = 3000\nvendors.dead_ms = 900000\n\
+        // No vendor is declared dead during the test: space must move long before that. A vendor that is merely slow must
+        // not become stale, or the gateway would obtain a lease at the spare vendor before the fault.
+        metad_settings: "vendors.heartbeat_ms = 300\nvendors.stale_ms = 8000\nvendors.dead_ms = 900000\n\
                          vendors.give_up_ms = 1800000"
             .to_owned(),
         ..Plan::default()

@@ -1,10 +1,10 @@
 //! Copies move when a class or a vendor changes, as `fat what-if` predicts.
 
 use anyhow::{Context as _, ensure};
-use serde_json::json;
 use ullage_integration::cluster::AgentPlan;
+use ullage_integration::settle;
 
-use super::fixture::{Fixture, TIMEOUT, plan};
+use super::fixture::{Fixture, TIMEOUT, json, plan};
 
 /// Region, price and device class.
 const VENDORS: [(&str, u64, &str); 4] = [
@@ -53,25 +53,30 @@ async fn copies_move_after_a_class_change_as_what_if_predicts() -> anyhow::Resul
     for (constraints, vendors, moved) in CHANGES {
         let options: Vec<&str> = constraints.split(' ').collect();
         let what_if = ["fat", "what-if", "--rate", "1000"];
-        let prediction = store.run(&[&what_if[..], &options].concat()).await?;
-        let moves = &prediction["moves"];
-        let seconds = moves["bytes"].as_u64().map(|bytes| bytes / 1000);
-        ensure!(
-            moves["copies"] == moved * OBJECTS
-                && moves["short"] == json!({})
-                && moves["seconds"].as_u64() == seconds,
-            "{constraints}: {prediction}"
-        );
-        let rows = prediction["vendors"].as_array().context("no vendors")?;
-        let targets: Vec<_> = rows.iter().filter(|row| row["moved"] != 0).collect();
-        let is_eligible = |name: &str| vendors.contains(&name);
-        ensure!(
-            targets.len() == moved
-                && targets
-                    .iter()
-                    .all(|row| row["name"].as_str().is_some_and(is_eligible)),
-            "{constraints}: {prediction}"
-        );
+        // The prediction excludes a vendor while its heartbeat is late.
+        settle::until(TIMEOUT, async || {
+            let prediction = json(&store.admin, &[&what_if[..], &options].concat())?;
+            let moves = &prediction["moves"];
+            let seconds = moves["bytes"].as_u64().map(|bytes| bytes / 1000);
+            ensure!(
+                moves["copies"] == moved * OBJECTS
+                    && moves["short"] == serde_json::json!({})
+                    && moves["seconds"].as_u64() == seconds,
+                "{constraints}: {prediction}"
+            );
+            let rows = prediction["vendors"].as_array().context("no vendors")?;
+            let targets: Vec<_> = rows.iter().filter(|row| row["moved"] != 0).collect();
+            let is_eligible = |name: &str| vendors.contains(&name);
+            ensure!(
+                targets.len() == moved
+                    && targets
+                        .iter()
+                        .all(|row| row["name"].as_str().is_some_and(is_eligible)),
+                "{constraints}: {prediction}"
+            );
+            Ok(())
+        })
+        .await?;
 
         store.run(&[&set_class[..], &options].concat()).await?;
         store

@@ -6,9 +6,8 @@ use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
 use ullage_integration::clients::skip;
 use ullage_integration::cluster::{AgentPlan, Cluster, Node};
-use ullage_integration::faults::{FileSystem, LoopFileSystem};
-use ullage_integration::process::disk_bytes;
-use ullage_integration::settle;
+use ullage_integration::faults::{FileSystem, LoopFileSystem, written_blocks};
+use ullage_integration::{layout, settle};
 
 use super::fixture::{Fixture, OBJECT_BYTES, TIMEOUT, plan};
 
@@ -55,13 +54,9 @@ async fn disks_are_added_remounted_and_replaced_without_losing_data() -> anyhow:
 
     reload_devices(&store, &[&first, &added])?;
     wait_for_devices(&store, &["ready", "ready"]).await?;
-    let empty_bytes = disk_bytes(&added);
     settle::until(TIMEOUT, async || {
         store.store(1).await?;
-        ensure!(
-            disk_bytes(&added) >= empty_bytes + OBJECT_BYTES,
-            "the new disk is not used"
-        );
+        ensure!(written_bytes(&added)? >= OBJECT_BYTES, "the new disk is not used");
         Ok(())
     })
     .await?;
@@ -122,10 +117,26 @@ async fn replace_all(store: &Fixture, lost: &Path, replacement: &Path) -> anyhow
             rebuilt >= store.keys.len(),
             "{copies:?}, and before {old_copies:?}"
         );
+        // Copies that were rebuilt on the removed disk are new too, and count as good until they are reported lost.
+        let written = written_bytes(replacement)?;
+        ensure!(
+            written >= store.keys.len() as u64 * OBJECT_BYTES,
+            "only {written} bytes are on the replacement disk"
+        );
         Ok(())
     })
     .await?;
     store.admin.wait_until_healthy(TIMEOUT).await
+}
+
+/// Returns the bytes written to the segments of a device, in whole blocks. Preallocated space does not count.
+fn written_bytes(device: &Path) -> anyhow::Result<u64> {
+    const BLOCK_BYTES: u64 = 4096;
+    let mut blocks = 0;
+    for segment in layout::segment_files(device) {
+        blocks += written_blocks(&segment)?.len() as u64;
+    }
+    Ok(blocks * BLOCK_BYTES)
 }
 
 async fn wait_for_devices(store: &Fixture, states: &[&str]) -> anyhow::Result<()> {

@@ -94,7 +94,13 @@ async fn node_with_a_damaged_log_stops_and_is_replaced_at_another_address() -> a
 
     // The gateway and the vendors find a leader whose address is not in their settings.
     let member = wait_for_member(&store, new, |member| member.voter).await?;
-    store.run(&["metad", "transfer", &member.node.0]).await?;
+    settle::until(TIMEOUT, async || {
+        // The command is refused if the node has already won an election.
+        let transferred = store.admin.run(&["metad", "transfer", &member.node.0]);
+        ensure!(store.cluster.leader(0)? == new, "{transferred:?}");
+        Ok(())
+    })
+    .await?;
     store.store(1).await?;
     store.cluster.metads[0].kill()?;
     store

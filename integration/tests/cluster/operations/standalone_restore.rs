@@ -37,10 +37,12 @@ async fn standalone_store_is_restored_to_the_state_of_its_backup() -> anyhow::Re
     patient::put(&s3, BUCKET, "later", Body::Content(content("later"))).await?;
     s3.delete(BUCKET, "deleted").await?;
     settle::until(TIMEOUT, async || {
+        // A chunk leaves the queue before its copies are erased, but one response reads these figures in the opposite order.
+        let queued = admin.status()?.release_queue;
         let status = admin.status()?;
         ensure!(
-            status.room.erasing == 0 && status.release_queue == 0,
-            "{status:?}"
+            queued == 0 && status.room.erasing == 0,
+            "{queued} queued, then {status:?}"
         );
         Ok(())
     })
