@@ -8,6 +8,8 @@ use std::process::Command;
 use anyhow::{Context as _, ensure};
 use rand::Rng as _;
 use rand::rngs::StdRng;
+use rustix::fs::{FallocateFlags, fallocate};
+use rustix::io::Errno;
 use rustix::ioctl;
 
 use crate::clients::find;
@@ -204,6 +206,26 @@ impl LoopFileSystem {
         rustix::fs::syncfs(&directory).context("syncfs")?;
         let found = rustix::fs::fstatvfs(&directory).context("statvfs")?;
         Ok(found.f_bavail * found.f_frsize)
+    }
+
+    /// Creates a file that takes all free space but `left` bytes, and returns its path.
+    ///
+    /// # Errors
+    /// If less than `left` is free, or the kernel refuses.
+    pub fn fill(&self, left: u64) -> anyhow::Result<PathBuf> {
+        let path = self.mount_point.join("owners-file");
+        let mut retries = 3;
+        loop {
+            // This also truncates what a failed attempt has allocated.
+            let file = File::create(&path).context("create the owner's file")?;
+            let bytes = self.free_bytes()?.checked_sub(left);
+            let bytes = bytes.context("the file system is already full")?;
+            match fallocate(&file, FallocateFlags::empty(), 0, bytes) {
+                // A service has taken space since it was measured.
+                Err(Errno::NOSPC) if retries > 0 => retries -= 1,
+                result => return result.map(|()| path).context("fill the file system"),
+            }
+        }
     }
 
     /// Cuts the power of an ext4: from now on every operation on it fails, and what was not synced is lost.

@@ -2,11 +2,9 @@
 //! `status`, `doctor` and the alerts.
 
 use std::collections::BTreeSet;
-use std::fs::File;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use rustix::fs::{FallocateFlags, fallocate};
 use serde_json::Value;
 use ullage_integration::admin_json::{Admin, Finding};
 use ullage_integration::clients::skip;
@@ -278,13 +276,7 @@ async fn full_disks_on_a_majority_of_metadata_nodes_stop_writes_but_not_reads() 
     put(&cluster, "before", "STANDARD", content).await?;
 
     // A node counts as full below about 240 MiB here, and releases its ballast below a quarter of that.
-    let filler = disk.path().join("filler");
-    fallocate(
-        File::create(&filler)?,
-        FallocateFlags::empty(),
-        0,
-        disk.free_bytes()? - (120 << 20),
-    )?;
+    let filler = disk.fill(120 << 20)?;
     settle::until(TIMEOUT, async || {
         ensure!(cluster.leader(0)? == 2, "a node with a full disk leads");
         let findings = expect(&admin, "metadata_", &expected).await?;

@@ -1,10 +1,7 @@
 //! When a vendor cannot take writes any more, for whatever reason, its part of a reservation moves to another vendor. Where
 //! it cannot move, the list and the error both say that the reservation is short.
 
-use std::fs::File;
-
 use anyhow::ensure;
-use rustix::fs::{FallocateFlags, fallocate};
 use ullage_integration::admin_json::{Admin, Reservation};
 use ullage_integration::clients::skip;
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
@@ -260,13 +257,7 @@ async fn space_moves_from_a_disk_that_its_owner_fills() -> anyhow::Result<()> {
 
     let reserved = Reserved::begin(&cluster).await?;
     admin.run(&["vendor", "maintenance", SPARE, "--for", "1h"])?;
-    let owners_file = File::create(disk.0.path().join("owners-file"))?;
-    fallocate(
-        owners_file,
-        FallocateFlags::empty(),
-        0,
-        disk.0.free_bytes()? - MIB / 2,
-    )?;
+    disk.0.fill(MIB / 2)?;
     reserved.stays_short_until_the_spare_returns(&cluster).await
 }
 

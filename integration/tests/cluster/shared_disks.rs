@@ -104,7 +104,7 @@ async fn the_owner_can_fill_the_disk_while_copies_move_away() -> anyhow::Result<
     const OBJECT_BYTES: u64 = 4 * MIB;
     const STEP: u64 = 4 * MIB;
     // The unused part of the segment that is being written stays allocated, and the owner leaves a few steps free.
-    const UNAVAILABLE: u64 = 64 * MIB + 4 * STEP;
+    const UNAVAILABLE: u64 = 64 * MIB + 5 * STEP;
     let seed = seed::announce(TEST);
     let Some(mut disk) = SharedDisk::create(TEST, 512 * MIB)? else {
         return Ok(());
@@ -154,7 +154,7 @@ async fn the_owner_can_fill_the_disk_while_copies_move_away() -> anyhow::Result<
     while disk.owners_bytes + STEP <= goal {
         // The owner slows down on a loaded machine instead of racing the vendor.
         let free = disk.free()?;
-        if free >= 3 * STEP {
+        if free >= 4 * STEP {
             disk.owner_appends(STEP)?;
             progress = Instant::now();
         }

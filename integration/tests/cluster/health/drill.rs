@@ -46,12 +46,11 @@ impl Drill {
     }
 
     /// Checks that each row's finding appears in time for exactly its subjects, in `status`, `doctor` and the metric.
-    /// Returns the status.
-    pub async fn expect(&mut self, cluster: &Cluster, expected: &[(Row, &[&str])]) -> anyhow::Result<Value> {
+    pub async fn expect(&mut self, cluster: &Cluster, expected: &[(Row, &[&str])]) -> anyhow::Result<()> {
         let rows: Vec<Row> = expected.iter().map(|(row, _)| *row).collect();
         let is_unhealthy = rows.iter().any(|row| row.code.is_unhealthy());
         let began = Instant::now();
-        let status = settle::until(APPEARS_WITHIN, async || {
+        settle::until(APPEARS_WITHIN, async || {
             let status = status(cluster)?;
             for (row, subjects) in expected {
                 let mut subjects = subjects.to_vec();
@@ -63,7 +62,7 @@ impl Drill {
                 );
             }
             ensure!(status["healthy"] == !is_unhealthy, "{status}");
-            Ok(status)
+            Ok(())
         })
         .await?;
         println!("{rows:?} appeared after {:.1?}", began.elapsed());
@@ -87,8 +86,7 @@ impl Drill {
             })
             .await?;
         }
-        self.expect_in_metrics(cluster, &rows).await?;
-        Ok(status)
+        self.expect_in_metrics(cluster, &rows).await
     }
 
     /// Checks that each row's finding appears in time in the metric.

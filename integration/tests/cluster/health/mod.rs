@@ -4,11 +4,7 @@
 mod drill;
 mod prometheus;
 
-use std::fs::File;
-use std::path::PathBuf;
-
 use anyhow::{Context as _, ensure};
-use rustix::fs::{FallocateFlags, fallocate};
 use ullage_integration::clients::skip;
 use ullage_integration::cluster::{AgentPlan, Cluster, IMPATIENT, Node, Plan};
 use ullage_integration::content::Content;
@@ -111,14 +107,6 @@ fn small_disk(test: &str) -> anyhow::Result<Option<(LoopFileSystem, tempfile::Te
     Ok(Some((disk, directory)))
 }
 
-/// Creates a file that takes all free space but `left` bytes.
-fn fill(disk: &LoopFileSystem, left: u64) -> anyhow::Result<PathBuf> {
-    let path = disk.path().join("owners-file");
-    let bytes = disk.free_bytes()? - left;
-    fallocate(File::create(&path)?, FallocateFlags::empty(), 0, bytes)?;
-    Ok(path)
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn other_files_fill_the_file_system() -> anyhow::Result<()> {
     let Some(disk) = small_disk("other_files_fill_the_file_system")? else {
@@ -138,14 +126,20 @@ async fn other_files_fill_the_file_system() -> anyhow::Result<()> {
     let objects = store(&cluster, 4).await?;
     let mut drill = Drill::begin(&cluster).await?;
 
-    let file = fill(&disk.0, 4 << 20)?;
+    let file = disk.0.fill(4 << 20)?;
     let expected: [(Row, &[&str]); 3] = [
         (UNWRITABLE, &["STANDARD"]),
         (SPACE_LOW, CLUSTER),
         (BELOW_KEEP_FREE, &["vendor-1", "vendor-2"]),
     ];
-    let status = drill.expect(&cluster, &expected).await?;
-    ensure!(status["room"]["free"] == 0, "{status}");
+    drill.expect(&cluster, &expected).await?;
+    // A status reads the space before the findings, so the first one with the findings can still show the old space.
+    settle::until(ready_deadline(), async || {
+        let free = cluster.admin(0).status()?.room.free;
+        ensure!(free == 0, "{free} bytes are counted as free");
+        Ok(())
+    })
+    .await?;
     check_all(&cluster, &objects).await?;
 
     std::fs::remove_file(file)?;
@@ -297,13 +291,14 @@ async fn the_disk_of_the_leader_is_full() -> anyhow::Result<()> {
     })
     .await?;
 
-    let file = fill(&disk.0, 24 << 20)?;
+    let file = disk.0.fill(24 << 20)?;
     drill.expect(&cluster, &[(DISK_FULL, &[&address])]).await?;
     put(&cluster, "later", objects[0].1).await?;
-    ensure!(
-        cluster.wait_for_leader(0).await? != 0,
-        "the full node still leads"
-    );
+    settle::until(ready_deadline(), async || {
+        ensure!(cluster.leader(0)? != 0, "the full node still leads");
+        Ok(())
+    })
+    .await?;
 
     std::fs::remove_file(file)?;
     drill.end(&cluster).await

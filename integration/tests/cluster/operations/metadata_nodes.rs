@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 
 use anyhow::{Context as _, ensure};
-use rustix::fs::{FallocateFlags, fallocate};
 use ullage_integration::admin_json::Member;
 use ullage_integration::clients::skip;
 use ullage_integration::cluster::{AgentPlan, Cluster, Node, Plan};
@@ -38,14 +37,7 @@ async fn full_metadata_disk_refuses_writes_but_serves_reads_and_deletes() -> any
     let mut store = Fixture::of("full_metadata_disk", cluster).await?;
     store.store(3).await?;
 
-    let other_file = disk.path().join("other");
-    let bytes = disk.free_bytes()? - LEFT_FREE_BYTES;
-    fallocate(
-        std::fs::File::create(&other_file)?,
-        FallocateFlags::empty(),
-        0,
-        bytes,
-    )?;
+    let other_file = disk.fill(LEFT_FREE_BYTES)?;
     let request = Request::object("PUT", BUCKET, "refused");
     let body = Body::Content(store.content("refused"));
     settle::until(TIMEOUT, async || store.s3.send(&request, body).await?.expect(507)).await?;
