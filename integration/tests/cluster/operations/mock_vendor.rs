@@ -1,0 +1,109 @@
+//! Replaces the agents of a test cluster with mocks that send heartbeats to the real metadata node. A mock can report
+//! what no current agent does: that it does not support audits, or that it has exabytes of space.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use anyhow::Context as _;
+use ullage_integration::cluster::{AgentPlan, Plan};
+use ullage_model::ids::{DeviceId, VendorId};
+use ullage_model::limits::DEVICE_BYTES_MAX;
+use ullage_model::wire::agent::{DeviceReport, DeviceState, Heartbeat, HeartbeatReply};
+use ullage_model::wire::audit::{AuditAnswer, AuditOrder};
+use ullage_model::wire::metad::MetadError;
+use ullage_model::wire::routes;
+use ullage_transport::authority::{Authority, ClusterSecret};
+use ullage_transport::client::{Client, ClientLimits, Target};
+use ullage_transport::credentials::Credentials;
+use ullage_transport::identity::{Expect, Identity};
+use ullage_transport::network::TokioNetwork;
+
+use super::fixture::{self, Fixture, TIMEOUT};
+
+/// Returns a plan with two vendors, which stay online however seldom their mocks send heartbeats.
+pub fn plan(metad_settings: &str) -> Plan {
+    let agent = AgentPlan {
+        devices: 1,
+        ..AgentPlan::default()
+    };
+    let timeouts = "vendors.heartbeat_ms = 300\nvendors.stale_ms = 800000\nvendors.dead_ms = 900000\n\
+                    vendors.give_up_ms = 1800000";
+    fixture::plan(vec![agent; 2], &format!("{timeouts}\n{metad_settings}"))
+}
+
+pub struct MockVendor {
+    client: Client,
+    metad: Target,
+    vendor: VendorId,
+    devices: Vec<DeviceReport>,
+}
+
+impl MockVendor {
+    /// Kills both agents and returns their mocks, each with empty devices of 16 PiB. A gateway that reaches no vendor
+    /// counts as isolated, so the mocks are not declared unreachable although they accept no connections.
+    pub fn replace_agents(store: &mut Fixture, devices: u32) -> anyhow::Result<[Self; 2]> {
+        let mocks = [
+            Self::new(store, "vendor-1", devices)?,
+            Self::new(store, "vendor-2", devices)?,
+        ];
+        for agent in &mut store.cluster.agents {
+            agent.kill()?;
+        }
+        Ok(mocks)
+    }
+
+    fn new(store: &Fixture, name: &str, devices: u32) -> anyhow::Result<Self> {
+        let row = store.vendor(name)?;
+        let vendor = VendorId(row.vendor.0.parse()?);
+        let authority = Authority::derive(&ClusterSecret::read(&store.cluster.cluster_secret())?)?;
+        let credentials = Credentials::issued_by(&authority, Identity::Vendor(vendor), SystemTime::now())?;
+        let first: u32 = row.devices.first().context("no device")?.device.0.parse()?;
+        let device = |number| DeviceReport {
+            device: DeviceId(number),
+            class: "ssd".to_owned(),
+            capacity: DEVICE_BYTES_MAX,
+            free: DEVICE_BYTES_MAX,
+            state: DeviceState::Healthy,
+        };
+        Ok(Self {
+            client: Client::new(Arc::new(TokioNetwork), credentials, ClientLimits::default()),
+            metad: Target {
+                address: store.cluster.metads[0].address.to_string(),
+                expect: Expect::AnyMetad,
+                lane: 0,
+            },
+            vendor,
+            devices: (first..first + devices).map(device).collect(),
+        })
+    }
+
+    /// Sends one heartbeat and returns the vendor's open audit. Releases without audits send `None` for `audits`.
+    pub async fn heartbeat(&self, audits: Option<Vec<AuditAnswer>>) -> anyhow::Result<Option<AuditOrder>> {
+        let heartbeat = Heartbeat {
+            vendor: self.vendor,
+            devices: self.devices.clone(),
+            in_flight_bytes: 0,
+            outcomes: Vec::new(),
+            damaged: Vec::new(),
+            found: Vec::new(),
+            directory: 0,
+            sent: Vec::new(),
+            relief: None,
+            scrub: Default::default(),
+            release: String::new(),
+            leaving: false,
+            quarantined: Default::default(),
+            life: None,
+            audits,
+            disks: Default::default(),
+            scrubs: Default::default(),
+        };
+        let call = self.client.call::<_, HeartbeatReply, MetadError>(
+            &self.metad,
+            routes::HEARTBEAT,
+            &heartbeat,
+            TIMEOUT,
+        );
+        Ok(call.await?.audits.pop())
+    }
+}
