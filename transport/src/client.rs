@@ -203,17 +203,22 @@ impl Client {
         Resp: Versioned,
         E: Versioned,
     {
-        // What the other end knows is told with its answers; one that was exchanged for an earlier release since, and
-        // says that it cannot read the request, has not done it.
-        let level = if Req::LEVEL == 1 { 1 } else { self.level(target) };
-        let bytes = codec::encode_at(request, level);
-        let mut answer = self
-            .call_bytes(target, path, headers.clone(), bytes, deadline)
-            .await;
-        if level > 1 && matches!(answer, Err(CallError::Status { status: 400, .. })) {
-            let bytes = codec::encode_at(request, 1);
-            answer = self.call_bytes(target, path, headers, bytes, deadline).await;
-        }
+        // An older layout omits fields, so a server whose level is not known yet gets the newest. A server that cannot
+        // decode a request responds with 400 and its level, and has not executed it.
+        let mut level = match Req::LEVEL {
+            1 => 1,
+            _ => self.pool.level(target).unwrap_or(FORMAT_LEVEL),
+        };
+        let answer = loop {
+            let bytes = codec::encode_at(request, level);
+            let headers = headers.clone();
+            match self.call_bytes(target, path, headers, bytes, deadline).await {
+                Err(CallError::Status { status: 400, .. }) if level > 1 => {
+                    level = self.pool.level(target).filter(|told| *told < level).unwrap_or(1);
+                }
+                answer => break answer,
+            }
+        };
         match answer {
             Ok(bytes) => codec::decode(&bytes).map_err(|error| failure(target, true, error.to_string())),
             Err(error) => Err(error.and_then(|bytes| match codec::decode(&bytes) {
@@ -227,7 +232,7 @@ impl Client {
     /// messages that begin a stream; [`Client::call`] sees to it by itself.
     #[must_use]
     pub fn level(&self, target: &Target) -> u32 {
-        self.pool.level(target)
+        self.pool.level(target).unwrap_or(1)
     }
 
     /// Has the next call to `target` connect anew: for whoever wants to know who is there now, because a name may have come

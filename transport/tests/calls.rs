@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 use ullage_model::codec::{DecodeError, Versioned, decode, encode};
 use ullage_model::wire::routes;
-use ullage_transport::api::Api;
+use ullage_transport::api::{Api, answer, message_of};
 use ullage_transport::client::{CallError, Client, ClientLimits};
 use ullage_transport::identity::{Callers, Expect};
 use ullage_transport::server::ServerLimits;
@@ -180,8 +180,8 @@ async fn messages_are_as_new_as_whoever_reads_them() {
             .await;
         answer.map_err(|error: CallError<Echo>| error).unwrap()
     };
-    // Nothing is known of the other end before it has answered.
-    assert_eq!(call("/new", HeaderMap::new()).await, note("unknown"));
+    // The first request on a connection has all its fields, like the later ones.
+    assert_eq!(call("/new", HeaderMap::new()).await, note("somebody"));
     assert_eq!(call("/new", HeaderMap::new()).await, note("somebody"));
     // It says to be new, and cannot read what is: a call is as good as not made, and is made again.
     assert_eq!(call("/old", HeaderMap::new()).await, note("unknown"));
@@ -191,6 +191,43 @@ async fn messages_are_as_new_as_whoever_reads_them() {
         note("unknown"),
         "an answer for an older caller"
     );
+    server.stop().await;
+}
+
+/// A message of format level 3. Its older layouts state the level for which they were written.
+#[derive(serde::Serialize, serde::Deserialize)]
+struct LevelProbe;
+
+impl Versioned for LevelProbe {
+    const VERSION: u8 = 3;
+    const LEVEL: u32 = 3;
+    const NAME: &'static str = "Note";
+
+    fn encode_older(&self, level: u32) -> Bytes {
+        encode(&Note1 {
+            text: format!("level {level}"),
+        })
+    }
+}
+
+#[tokio::test]
+async fn first_request_to_an_older_release_is_repeated_at_its_level() {
+    let route = common::route("/level-2", Callers::METAD);
+    let api = Api::new(()).stream(route, |(), _, request| {
+        Box::pin(async move {
+            let mut response = match message_of::<Note1>(request.into_body(), 1024).await {
+                Ok(note) => answer(Ok::<Note1, Echo>(note), 1),
+                Err(refused) => *refused,
+            };
+            response.headers_mut().insert(routes::FORMAT_LEVEL, 2.into());
+            response
+        })
+    });
+    let cluster = Cluster::new(1);
+    let server = cluster.serve(metad(7), api).await;
+    let (client, target) = (cluster.client(metad(8)), server.target(Expect::AnyMetad));
+    let received = client.call::<_, Note1, Echo>(&target, "/level-2", &LevelProbe, LONG);
+    assert_eq!(received.await.unwrap().text, "level 2");
     server.stop().await;
 }
 

@@ -173,20 +173,14 @@ fn queries() {
 }
 
 #[test]
-fn only_an_operators_reservation_needs_the_new_request_layout() {
-    for (by_operator, layout) in [(false, 1), (true, 2)] {
-        let request = ReserveRequest {
-            session: SESSION,
-            sequence: 300,
-            new: reservation(),
-            by_operator,
-        };
-        let to_unknown_node = encode_at(&request, 1);
-        assert_eq!(to_unknown_node[0], layout);
-        assert_eq!(decode::<ReserveRequest>(&to_unknown_node).unwrap(), request);
-        match by_operator {
-            true => check("by-operator", &request),
-            false => check("sample", &ReserveRequest1::from(&request)),
-        }
-    }
+fn a_reservation_request_has_the_layout_of_its_reader() {
+    let request = ReserveRequest {
+        session: SESSION,
+        sequence: 300,
+        new: reservation(),
+        by_operator: true,
+    };
+    check("by-operator", &request);
+    let older = decode::<ReserveRequest1>(&encode_at(&request, 6)).unwrap();
+    check("sample", &older);
 }

@@ -67,7 +67,7 @@ struct Connection {
     shown: Option<Identity>,
     since: Instant,
     usage: Arc<Usage>,
-    /// Greatest format level that the other end has said to know.
+    /// The highest format level that the other end supports, or 0 until its first response.
     level: AtomicU32,
     binding: Binding,
 }
@@ -301,7 +301,7 @@ impl Pool {
                     shown,
                     since: Instant::now(),
                     usage: usage.clone(),
-                    level: AtomicU32::new(1),
+                    level: AtomicU32::new(0),
                     binding,
                 }));
                 let watch = Watch {
@@ -370,13 +370,13 @@ impl Pool {
         })
     }
 
-    /// The format level that `target` knows on every connection there is: 1 until it has answered on each.
-    pub(super) fn level(&self, target: &Target) -> u32 {
+    /// The lowest format level that `target` has reported on its open connections, if it has responded on any.
+    pub(super) fn level(&self, target: &Target) -> Option<u32> {
         let lines = self.lines();
         let open = lines.get(target).into_iter().flat_map(|line| &line.open);
         open.map(|connection| connection.level.load(Relaxed))
+            .filter(|level| *level > 0)
             .min()
-            .unwrap_or(1)
     }
 
     /// Takes a connection out of use; calls under way on it go on.

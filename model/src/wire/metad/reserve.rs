@@ -1,11 +1,10 @@
 //! The request for a reservation, which the leader turns into a command once it has chosen the vendors.
 
 use super::SubmitRequest;
-use crate::codec::{Bytes, DecodeError, Versioned, decode, encode, extends, versioned};
+use crate::codec::{extends, follows, versioned};
 use crate::command::SessionCommand;
 use crate::fat::reservation::NewReservation;
 use crate::ids::{SessionId, VendorId};
-use crate::namespace::LIMITS_LEVEL;
 use crate::namespace::tenant_limits::LimitsCommand;
 use serde::{Deserialize, Serialize};
 
@@ -48,22 +47,4 @@ impl ReserveRequest {
 
 versioned!(ReserveRequest1 as "ReserveRequest");
 extends!(ReserveRequest1 { session, sequence, new } by ReserveRequest { by_operator: false });
-
-// Not `follows!`: that would drop `by_operator` on the first call to a node, whose level is not known yet. When the flag is
-// set, the cluster's level proves that every node can read it.
-impl Versioned for ReserveRequest {
-    const VERSION: u8 = ReserveRequest1::VERSION + 1;
-    const LEVEL: u32 = LIMITS_LEVEL;
-    const NAME: &'static str = ReserveRequest1::NAME;
-
-    fn decode_older(bytes: &[u8]) -> Result<Self, DecodeError> {
-        decode::<ReserveRequest1>(bytes).map(Self::from)
-    }
-
-    fn encode_older(&self, _level: u32) -> Bytes {
-        match self.by_operator {
-            true => encode(self),
-            false => encode(&ReserveRequest1::from(self)),
-        }
-    }
-}
+follows!(ReserveRequest after ReserveRequest1, level 7);
