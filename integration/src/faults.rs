@@ -27,11 +27,28 @@ const NO_LOG_FLUSH: u32 = 2;
 /// # Errors
 /// If it cannot be compiled.
 pub fn wrong_clock(directory: &Path) -> anyhow::Result<Option<PathBuf>> {
+    build_library("wrong_clock", directory)
+}
+
+/// Builds `switched_faults.c` into `directory`, and returns the environment that loads it and points `variable` at the file of
+/// the same name there. Returns `None` if there is no C compiler.
+///
+/// # Errors
+/// If it cannot be compiled.
+pub fn switched_fault(directory: &Path, variable: &str) -> anyhow::Result<Option<Vec<(String, String)>>> {
+    Ok(build_library("switched_faults", directory)?.map(|library| {
+        let paths = [("LD_PRELOAD", library), (variable, directory.join(variable))];
+        let environment = paths.map(|(name, path)| (name.to_owned(), path.display().to_string()));
+        environment.into()
+    }))
+}
+
+fn build_library(name: &str, directory: &Path) -> anyhow::Result<Option<PathBuf>> {
     let Some(compiler) = ["cc", "gcc", "clang"].into_iter().find_map(find) else {
         return Ok(None);
     };
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts/wrong_clock.c");
-    let library = directory.join("wrong_clock.so");
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/scripts/{name}.c"));
+    let library = directory.join(format!("{name}.so"));
     let mut command = Command::new(compiler);
     command
         .args(["-shared", "-fPIC", "-O1", "-o"])

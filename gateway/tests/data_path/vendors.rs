@@ -54,6 +54,7 @@ async fn a_lying_vendor_loses_its_score() {
             .iter()
             .any(|path| path.cooling && path.score < 100)
     );
+    assert!(harness.metrics.receipts_refused.get() > 0);
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,18 +1,18 @@
-//! Vendors renew the certificates with which they authenticate to the other services.
+//! Services renew the certificates with which they authenticate to each other.
 //!
 //! A certificate is valid for 14 days from the day before it was issued, and is renewed halfway. To obtain old certificates, the
-//! vendors join while their clocks and the metadata node's clock are set back.
+//! services start with their clocks set back.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use ullage_integration::clients::skip;
-use ullage_integration::cluster::{AgentPlan, Cluster, Node};
+use ullage_integration::cluster::{AgentPlan, Cluster, Node, Plan};
 use ullage_integration::daemon::{output_within, ullage};
-use ullage_integration::faults::{clock_off_by, wrong_clock};
-use ullage_integration::{metrics, settle};
+use ullage_integration::faults::{clock_off_by, switched_fault, wrong_clock};
+use ullage_integration::settle;
 
-use super::fixture::{Fixture, TIMEOUT, plan};
+use super::fixture::{Fixture, TIMEOUT, metric, plan};
 
 const DAY_S: u32 = 24 * 3600;
 /// The first certificate has expired. The second is due for renewal ten seconds later, when its vendor runs again.
@@ -43,7 +43,7 @@ async fn vendors_renew_certificates_that_are_due_or_have_expired() -> anyhow::Re
             node.restart().await?;
             node.environment.clear();
         }
-        let days = days_left(agent).await?;
+        let days = days_left(agent, "agent").await?;
         ensure!(days < 8.0, "the old certificate is valid for {days} days");
         agent.kill()?;
         metad.kill()?;
@@ -56,7 +56,7 @@ async fn vendors_renew_certificates_that_are_due_or_have_expired() -> anyhow::Re
     cluster.restart_all().await?;
     for agent in &cluster.agents {
         settle::until(TIMEOUT, async || {
-            let days = days_left(agent).await?;
+            let days = days_left(agent, "agent").await?;
             ensure!(days > 12.0, "{}: valid for {days} days", agent.name);
             Ok(())
         })
@@ -69,11 +69,49 @@ async fn vendors_renew_certificates_that_are_due_or_have_expired() -> anyhow::Re
     store.read_all().await
 }
 
-/// Returns the days from the real time until a vendor's certificate expires.
-async fn days_left(agent: &Node) -> anyhow::Result<f64> {
-    let page = agent.daemon.metrics().await?;
-    let metric = "ullage_agent_certificate_expiry_timestamp_seconds";
-    let expiry = metrics::sum(&page, metric, "use=\"cluster\"").context(metric)?;
+/// Returns the days from the real time until a service's certificate expires.
+async fn days_left(node: &Node, service: &str) -> anyhow::Result<f64> {
+    let name = format!("ullage_{service}_certificate_expiry_timestamp_seconds");
+    let expiry = metric(node, &name, "use=\"cluster\"").await?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs_f64();
     Ok((expiry - now) / f64::from(DAY_S))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn running_metadata_node_and_gateway_renew_their_certificates() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let Some(mut environment) = switched_fault(directory.path(), "CLOCK_FILE")? else {
+        skip("certificate renewal", "no C compiler");
+        return Ok(());
+    };
+    environment.push(("CLOCK_WEEKS_BEHIND".to_owned(), "2".to_owned()));
+    let mut cluster = Cluster::prepare(Plan {
+        gateways: 2,
+        ..plan(Vec::new(), "")
+    })?;
+    for node in [&mut cluster.metads[0], &mut cluster.gateways[0]] {
+        node.environment.clone_from(&environment);
+        node.restart().await?;
+    }
+
+    // A certificate expires 13 days after it was issued. The first ones expired yesterday in real time.
+    for (weeks_passed, expected_days) in [(0, -1.0), (1, 6.0), (2, 13.0)] {
+        std::fs::write(directory.path().join("CLOCK_FILE"), vec![0; weeks_passed])?;
+        for (node, service) in [(&cluster.metads[0], "metad"), (&cluster.gateways[0], "gateway")] {
+            settle::until(TIMEOUT, async || {
+                let days = days_left(node, service).await?;
+                ensure!((days - expected_days).abs() < 0.5, "{service}: {days} days left");
+                Ok(())
+            })
+            .await?;
+        }
+    }
+
+    // New connections use the new certificates: first the metadata node's, then the gateway's.
+    cluster.gateways[1].restart().await?;
+    cluster.metads[0].kill()?;
+    cluster.metads[0].environment.clear();
+    cluster.metads[0].restart().await?;
+    let admin = cluster.admin(0);
+    settle::until(TIMEOUT, async || admin.members().map(drop)).await
 }

@@ -6,11 +6,11 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use ullage_integration::admin_json::{Admin, DEFAULT_CLASS, Vendor};
-use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
+use ullage_integration::cluster::{AgentPlan, Cluster, Node, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::{Request, S3};
-use ullage_integration::{seed, settle};
+use ullage_integration::{metrics, seed, settle};
 
 pub const BUCKET: &str = "operations";
 /// Every object is one chunk, and too large to be stored in the metadata.
@@ -41,6 +41,20 @@ pub fn lost_keys(admin: &Admin) -> anyhow::Result<Vec<String>> {
     let objects = lost.as_array().with_context(|| format!("not a list: {lost}"))?;
     let keys = objects.iter().filter_map(|object| object["key"].as_str());
     Ok(keys.map(str::to_owned).collect())
+}
+
+pub async fn metric(node: &Node, name: &str, labels: &str) -> anyhow::Result<f64> {
+    let page = node.daemon.metrics().await?;
+    metrics::sum(&page, name, labels).with_context(|| format!("{name}{{{labels}}} is missing"))
+}
+
+/// Waits until a metric is above 0.
+pub async fn wait_for_metric(node: &Node, name: &str, labels: &str) -> anyhow::Result<()> {
+    settle::until(TIMEOUT, async || {
+        ensure!(metric(node, name, labels).await? > 0.0, "{name}{{{labels}}} is 0");
+        Ok(())
+    })
+    .await
 }
 
 pub struct Fixture {

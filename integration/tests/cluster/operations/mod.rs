@@ -2,16 +2,24 @@
 //! processes. Procedures that have a module of their own beside this one, such as backups, are not repeated here.
 
 mod audit_outages;
+mod audit_rules;
 mod certificates;
+mod chunk_reports;
 mod class_changes;
 mod commands;
 mod disks;
+mod five_nodes;
 mod fixture;
 mod joining;
+mod lifecycle_clock;
 mod maintenance;
 mod metadata_nodes;
+mod mock_vendor;
+mod overload;
 mod proofs;
 mod removal;
+mod reservation_bounds;
+mod restore;
 mod shutdown;
 mod standalone_restore;
 mod zones;

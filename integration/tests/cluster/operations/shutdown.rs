@@ -2,12 +2,12 @@
 
 use std::time::Instant;
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
 use ullage_integration::cluster::AgentPlan;
 use ullage_integration::settle;
 
-use super::fixture::{Fixture, TIMEOUT, json, plan};
+use super::fixture::{Fixture, TIMEOUT, json, plan, wait_for_metric};
 
 const SHORT_TIMEOUT_S: u64 = 3;
 /// Longer than [`TIMEOUT`], so a vendor that stops in time had the leader's approval.
@@ -65,4 +65,43 @@ async fn one_zone_stops_together_and_the_next_waits_until_its_timeout() -> anyho
     let status = store.cluster.agents[2].daemon.wait_exit(TIMEOUT).await?;
     ensure!(status.success(), "{status}");
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn vendor_with_the_last_copy_waits_for_repair_after_sigterm() -> anyhow::Result<()> {
+    let agent = AgentPlan {
+        settings: format!("shutdown_patience_s = {LONG_TIMEOUT_S}"),
+        ..AgentPlan::default()
+    };
+    let mut store = Fixture::start("last_copy", plan(vec![agent; 3], "")).await?;
+    let key = store.store_in("STANDARD").await?;
+    store.wait_for_holders(|holders| holders.len() == 2).await?;
+    store.run(&["repair", "pause"]).await?;
+    let holders = Vec::from_iter(store.holders(&key)?);
+    let [removed, last] = &holders[..] else {
+        anyhow::bail!("stored at {holders:?}");
+    };
+
+    // A removed vendor does not count as offline, so the last copy is the only reason to wait.
+    let index = store.cluster.agent_named(removed)?;
+    store.cluster.agents[index].kill()?;
+    store.run(&["vendor", "remove", removed]).await?;
+    wait_for_metric(&store.cluster.metads[0], "ullage_metad_chunks", "copies=\"last\"").await?;
+
+    let index = store.cluster.agent_named(last)?;
+    store.cluster.agents[index].daemon.signal(Signal::TERM)?;
+    settle::until(TIMEOUT, async || {
+        let log = store.cluster.agents[index].daemon.log()?;
+        ensure!(log.contains("one copy left"), "{log}");
+        let vendors = json(&store.admin, &["vendor", "list"])?;
+        ensure!(vendors.to_string().contains("one copy left"), "{vendors}");
+        Ok(())
+    })
+    .await?;
+    store.read_all().await?;
+
+    store.run(&["repair", "resume"]).await?;
+    let status = store.cluster.agents[index].daemon.wait_exit(TIMEOUT).await?;
+    ensure!(status.success(), "{status}");
+    store.read_all().await.context("from the third vendor")
 }

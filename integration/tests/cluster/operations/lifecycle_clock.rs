@@ -1,0 +1,124 @@
+//! The runbook on lifecycle rules under a leader whose clock has jumped ahead.
+
+use std::time::{Duration, SystemTime};
+
+use anyhow::ensure;
+use ullage_integration::clients::skip;
+use ullage_integration::cluster::Node;
+use ullage_integration::faults::{clock_off_by, wrong_clock};
+use ullage_integration::http1::{Body, Connection};
+use ullage_integration::s3::{Request, Response, content_md5};
+use ullage_integration::settle;
+use ullage_integration::sign::{Signer, ToSign};
+
+use super::fixture::{BUCKET, Fixture, TIMEOUT, json, metric, plan};
+
+const HOUR: Duration = Duration::from_secs(3600);
+/// Less than a day, so that the services still accept each other's certificates.
+const CLOCK_AHEAD: Duration = Duration::from_secs(12 * 3600);
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lifecycle_rules_lag_a_clock_that_jumps_until_it_is_corrected_or_confirmed() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let Some(library) = wrong_clock(directory.path())? else {
+        skip("lifecycle clock", "no C compiler");
+        return Ok(());
+    };
+    let ahead = clock_off_by(&library, &CLOCK_AHEAD.as_secs().to_string());
+    let half_hour_days = plan(Vec::new(), "lifecycle_day_ms = \"30m\"");
+    let mut store = Fixture::start("lifecycle_clock", half_hour_days).await?;
+    // `soon` is due within the hour that the rules follow at once. `late` is due after six hours.
+    let rules = expiration_rules([("soon", 1), ("late", 12)]);
+    put_rules_signed_ahead(&store, &rules, Duration::ZERO).await?;
+    for key in ["soon", "late"] {
+        settle::until(TIMEOUT, async || {
+            store.s3.put(BUCKET, key, Body::Bytes(b"x")).await
+        })
+        .await?;
+    }
+    wait_for_lifecycle(&store, 0, &["late", "soon"]).await?;
+
+    restart_with(&mut store.cluster.metads[0], &ahead).await?;
+    wait_for_lifecycle(&store, 11, &["late"]).await?;
+    restart_with(&mut store.cluster.metads[0], &[]).await?;
+    wait_for_lifecycle(&store, 0, &["late"]).await?;
+
+    // Putting the rules again confirms the time only if the client and the gateway agree with the leader.
+    restart_with(&mut store.cluster.metads[0], &ahead).await?;
+    wait_for_lifecycle(&store, 11, &["late"]).await?;
+    put_rules_signed_ahead(&store, &rules, Duration::ZERO).await?;
+    wait_for_lifecycle(&store, 11, &["late"]).await?;
+    restart_with(&mut store.cluster.gateways[0], &ahead).await?;
+    put_rules_signed_ahead(&store, &rules, CLOCK_AHEAD).await?;
+    restart_with(&mut store.cluster.gateways[0], &[]).await?;
+    wait_for_lifecycle(&store, 0, &[]).await
+}
+
+async fn restart_with(node: &mut Node, environment: &[(String, String)]) -> anyhow::Result<()> {
+    node.kill()?;
+    node.environment = environment.to_vec();
+    node.restart().await
+}
+
+/// Returns a lifecycle configuration that expires each prefix after its number of days.
+pub fn expiration_rules<'a>(prefixes: impl IntoIterator<Item = (&'a str, u32)>) -> String {
+    let rule = |(prefix, days)| {
+        format!(
+            "<Rule><Status>Enabled</Status><Filter><Prefix>{prefix}</Prefix></Filter>\
+             <Expiration><Days>{days}</Days></Expiration></Rule>"
+        )
+    };
+    let rules: String = prefixes.into_iter().map(rule).collect();
+    format!("<LifecycleConfiguration>{rules}</LifecycleConfiguration>")
+}
+
+/// Puts lifecycle rules as a client whose clock is `ahead`.
+async fn put_rules_signed_ahead(store: &Fixture, rules: &str, ahead: Duration) -> anyhow::Result<Response> {
+    let signer = Signer::new(store.s3.credentials().clone(), "us-east-1", "s3");
+    let (host, md5) = (store.s3.address().to_string(), content_md5(rules.as_bytes()));
+    let (query, headers) = ([("lifecycle", "")], [("content-md5", md5.as_str())]);
+    let request = Request::object("PUT", BUCKET, "").query(&query).headers(&headers);
+    let to_sign = ToSign {
+        method: "PUT",
+        path: &format!("/{BUCKET}"),
+        query: "lifecycle=",
+        host: &host,
+        headers: &headers,
+        payload_hash: "UNSIGNED-PAYLOAD",
+    };
+    let body = Body::Bytes(rules.as_bytes());
+    let unsigned = String::from_utf8(store.s3.anonymous_head_bytes(&request, body.length()))?;
+    let (date, authorization) = signer.sign(&to_sign, SystemTime::now() + ahead);
+    let signed = format!(
+        "{}\r\nx-amz-date: {date}\r\nauthorization: {authorization}\r\n\r\n",
+        unsigned.trim_end()
+    );
+    settle::until(TIMEOUT, async || {
+        let mut connection = Connection::open(store.s3.address()).await?;
+        connection.send(signed.clone().into_bytes(), body).await?;
+        let mut head = connection.read_head(false).await?;
+        let body = connection.read_body(&mut head).await?;
+        Response { head, body }.expect(200)
+    })
+    .await
+}
+
+/// Waits until the rules have no work left, the bucket holds exactly `keys`, and both `status` and the alert's metric report a lag
+/// of about `hours`. The rules catch up by nine minutes each minute.
+async fn wait_for_lifecycle(store: &Fixture, hours: u32, keys: &[&str]) -> anyhow::Result<()> {
+    let expected = (HOUR * hours.saturating_sub(2))..=(HOUR * hours).mul_f64(1.01);
+    settle::until(TIMEOUT, async || {
+        let status = json(&store.admin, &["status"])?;
+        let lifecycle = &status["lifecycle"];
+        ensure!(lifecycle["due"] == 0 && lifecycle["walks"] == 0, "{lifecycle}");
+        let lag = lifecycle["clock_behind_ms"].as_u64().map(Duration::from_millis);
+        ensure!(lag.is_some_and(|lag| expected.contains(&lag)), "{lifecycle}");
+        let name = "ullage_metad_lifecycle_clock_behind_seconds";
+        let lag = Duration::from_secs_f64(metric(&store.cluster.metads[0], name, "").await?);
+        ensure!(expected.contains(&lag), "{name} is {lag:?}");
+        let listed = store.s3.list_keys(BUCKET, "").await?;
+        ensure!(listed == keys, "the bucket holds {listed:?}");
+        Ok(())
+    })
+    .await
+}
