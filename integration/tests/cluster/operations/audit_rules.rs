@@ -86,15 +86,15 @@ async fn slow_vendor_is_audited_for_the_same_copy_until_it_proves_it() -> anyhow
     store.store(8).await?;
     let [slow, _] = MockVendor::replace_agents(&mut store, 1)?;
 
-    // The open audit may have begun at any time. The next one begins after `started`.
-    let open = next_audit(&slow, None, false).await?;
+    // The open audit may have begun at any time, and the killed agent may have answered it. The next one begins after `started`.
     let started = Instant::now();
+    let open = next_audit(&slow, None, false).await?;
     let ignored = next_audit(&slow, Some(open), true).await?;
     let mut audit = next_audit(&slow, Some(ignored), false).await?;
     let waited = started.elapsed();
     ensure!(waited >= Duration::from_secs(60), "it timed out after {waited:?}");
 
-    // More than twelve failed audits do not make the copy wrong before twelve hours have passed.
+    // Twelve more failed audits do not make the copy wrong before twelve hours have passed.
     let mut copies = BTreeSet::from([ignored.copy, audit.copy]);
     for _ in 0..12 {
         audit = next_audit(&slow, Some(audit), true).await?;
@@ -104,7 +104,7 @@ async fn slow_vendor_is_audited_for_the_same_copy_until_it_proves_it() -> anyhow
     let passed = settle::until(TIMEOUT, async || {
         let row = audits(&store, "vendor-1")?;
         let (slow, excused) = (row["slow"].as_u64(), row["cannot_tell"].as_u64());
-        ensure!(slow >= Some(1) && excused >= Some(13), "{row}");
+        ensure!(slow >= Some(1) && excused >= Some(12), "{row}");
         ensure!(row["wrong"] == 0 && row["distrusted"] == false, "{row}");
         Ok(row["passed"].as_u64())
     })

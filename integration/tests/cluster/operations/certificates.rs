@@ -94,9 +94,10 @@ async fn running_metadata_node_and_gateway_renew_their_certificates() -> anyhow:
         node.restart().await?;
     }
 
+    let clock = std::fs::File::create(directory.path().join("CLOCK_FILE"))?;
     // A certificate expires 13 days after it was issued. The first ones expired yesterday in real time.
     for (weeks_passed, expected_days) in [(0, -1.0), (1, 6.0), (2, 13.0)] {
-        std::fs::write(directory.path().join("CLOCK_FILE"), vec![0; weeks_passed])?;
+        clock.set_len(weeks_passed)?;
         for (node, service) in [(&cluster.metads[0], "metad"), (&cluster.gateways[0], "gateway")] {
             settle::until(TIMEOUT, async || {
                 let days = days_left(node, service).await?;
