@@ -6,7 +6,7 @@ use ullage_integration::cluster::AgentPlan;
 use ullage_integration::faults::ruin;
 use ullage_integration::{layout, seed, settle};
 
-use super::fixture::{Fixture, TIMEOUT, json, plan};
+use super::fixture::{Fixture, TIMEOUT, plan};
 
 /// It has a copy of every object, because there are two vendors and two copies.
 const VENDOR: &str = "vendor-1";
@@ -42,7 +42,7 @@ async fn outages_are_excused_and_a_distrusted_vendor_stays_until_it_is_replaced(
         for segment in layout::segment_files(&device) {
             ruin(&segment, &mut random)?;
         }
-        let row = audits(&store)?;
+        let row = store.audits(VENDOR)?;
         ensure!(row["distrusted"] == true, "{row}");
         Ok(())
     })
@@ -60,7 +60,7 @@ async fn outages_are_excused_and_a_distrusted_vendor_stays_until_it_is_replaced(
         .wait_for_vendor(VENDOR, |row| row.plan == "drain" && row.room.used == 0)
         .await?;
     store.run(&["vendor", "cancel", VENDOR]).await?;
-    let row = audits(&store)?;
+    let row = store.audits(VENDOR)?;
     ensure!(row["distrusted"] == false, "{row}");
     store.admin.wait_until_healthy(TIMEOUT).await?;
     store.read_all().await
@@ -68,24 +68,12 @@ async fn outages_are_excused_and_a_distrusted_vendor_stays_until_it_is_replaced(
 
 /// Waits for five more audits with this outcome. Three wrong ones would make the vendor distrusted.
 async fn wait_for_more(store: &Fixture, outcome: &str) -> anyhow::Result<Value> {
-    let before = settle::until(TIMEOUT, async || audits(store)).await?;
+    let before = settle::until(TIMEOUT, async || store.audits(VENDOR)).await?;
     let before = before[outcome].as_u64().context("no such outcome")?;
     settle::until(TIMEOUT, async || {
-        let row = audits(store)?;
+        let row = store.audits(VENDOR)?;
         ensure!(row[outcome].as_u64() >= Some(before + 5), "{outcome}: {row}");
         Ok(row)
     })
     .await
-}
-
-fn audits(store: &Fixture) -> anyhow::Result<Value> {
-    let all = json(&store.admin, &["vendor", "audits"])?;
-    let found = all
-        .as_array()
-        .into_iter()
-        .flatten()
-        .find(|row| row["name"] == VENDOR);
-    found
-        .cloned()
-        .with_context(|| format!("{VENDOR} is not in {all}"))
 }

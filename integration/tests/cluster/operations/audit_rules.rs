@@ -7,12 +7,11 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use serde_json::Value;
 use ullage_integration::cluster::{AgentPlan, Cluster};
 use ullage_integration::settle;
 use ullage_model::wire::audit::{AuditAnswer, AuditOrder, NotShown};
 
-use super::fixture::{Fixture, TIMEOUT, json, plan};
+use super::fixture::{Fixture, TIMEOUT, plan};
 use super::mock_vendor::{self, MockVendor};
 
 /// The leader then audits each vendor about once a second.
@@ -34,7 +33,7 @@ async fn zero_audits_per_day_turns_audits_off() -> anyhow::Result<()> {
         .wait_for_vendor("vendor-2", |row| row.state != "alive")
         .await?;
     for name in ["vendor-1", "vendor-2"] {
-        let row = settle::until(TIMEOUT, async || audits(&store, name)).await?;
+        let row = settle::until(TIMEOUT, async || store.audits(name)).await?;
         ensure!(row["passed"] == 0 && row["offline"] == 0, "{row}");
     }
 
@@ -43,7 +42,7 @@ async fn zero_audits_per_day_turns_audits_off() -> anyhow::Result<()> {
     metad.arguments.clear();
     metad.restart().await?;
     settle::until(TIMEOUT, async || {
-        let row = audits(&store, "vendor-1")?;
+        let row = store.audits("vendor-1")?;
         ensure!(row["passed"].as_u64() > Some(0), "{row}");
         Ok(())
     })
@@ -57,7 +56,7 @@ async fn vendor_without_audits_is_reported_until_it_is_upgraded() -> anyhow::Res
     let [old, _] = MockVendor::replace_agents(&mut store, 1)?;
     settle::until(TIMEOUT, async || {
         let audit = old.heartbeat(None).await?;
-        let row = audits(&store, "vendor-1")?;
+        let row = store.audits("vendor-1")?;
         ensure!(audit.is_none() && row["takes_part"] == false, "{audit:?}, {row}");
         let mut findings = store.admin.findings()?;
         findings.retain(|finding| finding.code == NOT_AUDITED && finding.subject.name == "vendor-1");
@@ -71,7 +70,7 @@ async fn vendor_without_audits_is_reported_until_it_is_upgraded() -> anyhow::Res
 
     store.cluster.restart_all().await?;
     settle::until(TIMEOUT, async || {
-        let (row, status) = (audits(&store, "vendor-1")?, store.admin.status()?);
+        let (row, status) = (store.audits("vendor-1")?, store.admin.status()?);
         let is_audited = row["takes_part"] == true && status.finding(NOT_AUDITED).is_none();
         ensure!(is_audited, "{row}, {status:?}");
         Ok(())
@@ -102,7 +101,7 @@ async fn slow_vendor_is_audited_for_the_same_copy_until_it_proves_it() -> anyhow
     }
     ensure!(copies.len() == 1, "different copies were audited: {copies:?}");
     let passed = settle::until(TIMEOUT, async || {
-        let row = audits(&store, "vendor-1")?;
+        let row = store.audits("vendor-1")?;
         let (slow, excused) = (row["slow"].as_u64(), row["cannot_tell"].as_u64());
         ensure!(slow >= Some(1) && excused >= Some(12), "{row}");
         ensure!(row["wrong"] == 0 && row["distrusted"] == false, "{row}");
@@ -113,7 +112,7 @@ async fn slow_vendor_is_audited_for_the_same_copy_until_it_proves_it() -> anyhow
 
     store.cluster.restart_all().await?;
     settle::until(TIMEOUT, async || {
-        let row = audits(&store, "vendor-1")?;
+        let row = store.audits("vendor-1")?;
         ensure!(row["passed"].as_u64() > passed && row["wrong"] == 0, "{row}");
         Ok(())
     })
@@ -136,14 +135,4 @@ async fn next_audit(
         audit.filter(|audit| Some(*audit) != open).context("no new audit")
     })
     .await
-}
-
-fn audits(store: &Fixture, name: &str) -> anyhow::Result<Value> {
-    let all = json(&store.admin, &["vendor", "audits"])?;
-    let found = all
-        .as_array()
-        .into_iter()
-        .flatten()
-        .find(|row| row["name"] == name);
-    found.cloned().with_context(|| format!("{name} is not in {all}"))
 }

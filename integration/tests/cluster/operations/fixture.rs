@@ -121,6 +121,14 @@ impl Fixture {
         found.with_context(|| format!("{name} is not listed"))
     }
 
+    /// Returns a vendor's row in `vendor audits`.
+    pub fn audits(&self, name: &str) -> anyhow::Result<Value> {
+        let all = json(&self.admin, &["vendor", "audits"])?;
+        let mut rows = all.as_array().into_iter().flatten();
+        let found = rows.find(|row| row["name"] == name);
+        found.cloned().with_context(|| format!("{name} is not in {all}"))
+    }
+
     /// Waits until a vendor's row in `vendor list` satisfies `expected`.
     pub async fn wait_for_vendor(
         &self,
