@@ -93,9 +93,9 @@ async fn slow_vendor_is_audited_for_the_same_copy_until_it_proves_it() -> anyhow
     let waited = started.elapsed();
     ensure!(waited >= Duration::from_secs(60), "it timed out after {waited:?}");
 
-    // Twelve more failed audits do not make the copy wrong before twelve hours have passed.
+    // More than twelve failed audits do not make the copy wrong before twelve hours have passed.
     let mut copies = BTreeSet::from([ignored.copy, audit.copy]);
-    for _ in 0..12 {
+    for _ in 0..13 {
         audit = next_audit(&slow, Some(audit), true).await?;
         copies.insert(audit.copy);
     }
@@ -103,7 +103,7 @@ async fn slow_vendor_is_audited_for_the_same_copy_until_it_proves_it() -> anyhow
     let passed = settle::until(TIMEOUT, async || {
         let row = store.audits("vendor-1")?;
         let (slow, excused) = (row["slow"].as_u64(), row["cannot_tell"].as_u64());
-        ensure!(slow >= Some(1) && excused >= Some(12), "{row}");
+        ensure!(slow >= Some(1) && excused >= Some(13), "{row}");
         ensure!(row["wrong"] == 0 && row["distrusted"] == false, "{row}");
         Ok(row["passed"].as_u64())
     })
