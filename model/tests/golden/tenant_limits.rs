@@ -181,6 +181,15 @@ fn a_reservation_request_has_the_layout_of_its_reader() {
         by_operator: true,
     };
     check("by-operator", &request);
-    let older = decode::<ReserveRequest1>(&encode_at(&request, 6)).unwrap();
-    check("sample", &older);
+    assert_eq!(
+        decode::<ReserveRequest>(&encode_at(&request, 7)).unwrap(),
+        request
+    );
+    let older = encode_at(&request, 6);
+    check("sample", &decode::<ReserveRequest1>(&older).unwrap());
+    let of_a_user = ReserveRequest {
+        by_operator: false,
+        ..request
+    };
+    assert_eq!(decode::<ReserveRequest>(&older).unwrap(), of_a_user);
 }
