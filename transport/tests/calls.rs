@@ -176,13 +176,13 @@ async fn messages_are_as_new_as_whoever_reads_them() {
     let (client, target) = (cluster.client(metad(8)), server.target(Expect::AnyMetad));
     let call = async |path: &str, headers: HeaderMap| -> Note {
         let answer = client
-            .call_with(&target, path, headers, &note("somebody"), LONG)
+            .call_with(&target, path, headers, &note("alice"), LONG)
             .await;
         answer.map_err(|error: CallError<Echo>| error).unwrap()
     };
     // The first request on a connection has all its fields, like the later ones.
-    assert_eq!(call("/new", HeaderMap::new()).await, note("somebody"));
-    assert_eq!(call("/new", HeaderMap::new()).await, note("somebody"));
+    assert_eq!(call("/new", HeaderMap::new()).await, note("alice"));
+    assert_eq!(call("/new", HeaderMap::new()).await, note("alice"));
     // It says to be new, and cannot read what is: a call is as good as not made, and is made again.
     assert_eq!(call("/old", HeaderMap::new()).await, note("unknown"));
     let old = HeaderMap::from_iter([(routes::FORMAT_LEVEL.parse().unwrap(), HeaderValue::from(1))]);
