@@ -27,6 +27,9 @@ pub struct Config {
     /// `host:port` where gateways and other vendors reach this agent. `listen` if empty.
     #[serde(default, deserialize_with = "address::deserialize_secured_reached")]
     pub advertise: String,
+    /// Accept no connections, and connect to the gateways instead. `listen` and `advertise` are not used.
+    #[serde(default)]
+    pub outbound_only: bool,
     /// Address for health and metrics.
     #[serde(
         default = "default_admin_listen",
@@ -57,6 +60,15 @@ pub struct Config {
     /// Price in micro-units per GiB and month.
     #[serde(default)]
     pub price: u64,
+    /// Bytes per second that the agent sends at most; 0 means no limit.
+    #[serde(default, deserialize_with = "units::bytes")]
+    pub upload_rate: u64,
+    /// Bytes per second that the agent receives at most; 0 means no limit.
+    #[serde(default, deserialize_with = "units::bytes")]
+    pub download_rate: u64,
+    /// Bytes that the agent sends and receives in a calendar month at most; 0 means no limit.
+    #[serde(default, deserialize_with = "units::bytes")]
+    pub monthly_traffic: u64,
     /// The devices.
     #[serde(default)]
     pub device: Vec<DeviceConfig>,
@@ -122,6 +134,7 @@ impl Config {
             name,
             listen: default_listen(),
             advertise: String::new(),
+            outbound_only: false,
             admin_listen: default_admin_listen(),
             metad: Vec::new(),
             join_token_file: None,
@@ -131,6 +144,9 @@ impl Config {
             zone: String::new(),
             rack: String::new(),
             price: 0,
+            upload_rate: 0,
+            download_rate: 0,
+            monthly_traffic: 0,
             device,
             intake_memory: default_intake_memory(),
             index_memory: default_index_memory(),

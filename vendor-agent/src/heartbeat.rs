@@ -294,6 +294,7 @@ impl Agent {
                 audits: Some(self.audits.answers()),
                 disks: self.devices.disks(),
                 scrubs: self.urgent_scrubs.report(self.config.urgent_scrub_rate),
+                traffic: Default::default(),
             },
         )
     }

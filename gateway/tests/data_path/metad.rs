@@ -474,6 +474,8 @@ impl Metad {
             format_level: query::cluster(&state.rows)
                 .unwrap()
                 .map_or(0, |row| row.format_level),
+            traffic: Vec::new(),
+            trust: Default::default(),
         }
     }
 }
@@ -710,6 +712,7 @@ impl MetadClient for Metad {
                 health: None,
                 space: Default::default(),
                 scrubs: Vec::new(),
+                traffic: Vec::new(),
             })
         })
     }

@@ -582,25 +582,7 @@ async fn a_vendor_speaks_for_itself_only() -> anyhow::Result<()> {
         copies: Vec::new(),
     };
     let (of_itself, of_other) = (judge(own), judge(other));
-    let report = Heartbeat {
-        vendor: other,
-        devices: Vec::new(),
-        in_flight_bytes: 0,
-        outcomes: Vec::new(),
-        damaged: Vec::new(),
-        found: Vec::new(),
-        directory: 0,
-        sent: Vec::new(),
-        relief: None,
-        scrub: Default::default(),
-        release: String::new(),
-        leaving: false,
-        quarantined: Default::default(),
-        life: None,
-        audits: None,
-        disks: Default::default(),
-        scrubs: Default::default(),
-    };
+    let report = Heartbeat::new(other, Vec::new());
     for node in &cluster.metads {
         let target = metad_at(node.address);
         let named = [None, Some(Identity::Vendor(other))];

@@ -285,25 +285,7 @@ mod tests {
     #[test]
     fn a_vendor_is_steady_when_it_is_heard_twice_in_time() {
         let soft = SoftState::default();
-        let heartbeat = Heartbeat {
-            vendor: VendorId(1),
-            devices: Vec::new(),
-            in_flight_bytes: 0,
-            outcomes: Vec::new(),
-            damaged: Vec::new(),
-            found: Vec::new(),
-            directory: 0,
-            sent: Vec::new(),
-            relief: None,
-            scrub: Default::default(),
-            release: String::new(),
-            leaving: false,
-            quarantined: Default::default(),
-            life: None,
-            audits: None,
-            disks: Default::default(),
-            scrubs: Default::default(),
-        };
+        let heartbeat = Heartbeat::new(VendorId(1), Vec::new());
         let second = Duration::from_secs;
         assert!(!soft.heard(&heartbeat, second(10), second(5)));
         assert!(soft.heard(&heartbeat, second(14), second(5)));
@@ -322,28 +304,13 @@ mod tests {
             free,
             state,
         };
-        let mut heartbeat = Heartbeat {
-            vendor: VendorId(1),
-            devices: vec![
+        let mut heartbeat = Heartbeat::new(
+            VendorId(1),
+            vec![
                 device(0, 300, DeviceState::Healthy),
                 device(1, 400, DeviceState::ReadOnly),
             ],
-            in_flight_bytes: 0,
-            outcomes: Vec::new(),
-            damaged: Vec::new(),
-            found: Vec::new(),
-            directory: 0,
-            sent: Vec::new(),
-            relief: None,
-            scrub: Default::default(),
-            release: String::new(),
-            leaving: false,
-            quarantined: Default::default(),
-            life: None,
-            audits: None,
-            disks: Default::default(),
-            scrubs: Default::default(),
-        };
+        );
         let second = Duration::from_secs;
         let free = |heartbeat: &Heartbeat| {
             soft.heard(heartbeat, second(1), second(5));

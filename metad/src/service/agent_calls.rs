@@ -385,6 +385,7 @@ impl Metad {
             receipts: signed.into_iter().map(|(_, copy)| copy).collect(),
             findings: leadership.health.findings_about(vendor),
             scrubs: leadership.soft.scrubs.orders(vendor),
+            gateways: Default::default(),
         };
         Ok((reply, busy))
     }

@@ -161,7 +161,9 @@ impl Metad {
             vendors: vendors.into_iter().map(info).collect(),
             classes,
             inline: query::inline(&rows).map_err(unavailable)?,
+            traffic: Vec::new(),
             format_level: level,
+            trust: Default::default(),
         })
     }
 

@@ -72,6 +72,7 @@ impl Metad {
                 health: Some(crate::health::bounded(self.evaluate_health(&leadership, &rows)?)),
                 space: leadership.soft.space.report(),
                 scrubs: leadership.soft.scrub_reports(),
+                traffic: Vec::new(),
             })
         };
         let reply = read().map_err(unavailable)?;

@@ -299,23 +299,9 @@ impl Vendor {
         };
         let gone = self.is_short.load(Ordering::Relaxed).then_some(gone);
         let heartbeat = Heartbeat {
-            vendor: self.id,
-            devices: [device(self.capacity)].into_iter().chain(gone).collect(),
-            in_flight_bytes: 0,
             outcomes,
-            damaged: Vec::new(),
-            found: Vec::new(),
-            directory: 0,
-            sent: Vec::new(),
-            relief: None,
-            scrub: Default::default(),
-            release: String::new(),
-            leaving: false,
-            quarantined: Default::default(),
-            life: None,
             audits: self.audits.lock().unwrap().clone(),
-            disks: Default::default(),
-            scrubs: Default::default(),
+            ..Heartbeat::new(self.id, [device(self.capacity)].into_iter().chain(gone).collect())
         };
         let reply = node.metad.heartbeat(heartbeat).await?;
         self.outcomes.lock().unwrap().drain(..taken);

@@ -17,25 +17,7 @@ use ullage_transport::client::CallError;
 use ullage_transport::identity::Identity;
 
 fn report(vendor: VendorId) -> Heartbeat {
-    Heartbeat {
-        vendor,
-        devices: vec![fakes::device(1 << 30)],
-        in_flight_bytes: 0,
-        outcomes: Vec::new(),
-        damaged: Vec::new(),
-        found: Vec::new(),
-        directory: 0,
-        sent: Vec::new(),
-        relief: None,
-        scrub: Default::default(),
-        release: String::new(),
-        leaving: false,
-        quarantined: Default::default(),
-        life: None,
-        audits: None,
-        disks: Default::default(),
-        scrubs: Default::default(),
-    }
+    Heartbeat::new(vendor, vec![fakes::device(1 << 30)])
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

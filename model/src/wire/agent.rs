@@ -11,7 +11,9 @@ use crate::ids::{ClusterId, CopyId, DeviceId, Digest, Epoch, LeaseId, Life, Vend
 use crate::wire::audit::{AuditAnswer, AuditOrder};
 use crate::wire::chunk::{PublicKey, Signature};
 use crate::wire::disks::DiskReport;
+use crate::wire::outbound::GatewayPorts;
 use crate::wire::scrub::{ScrubOrders, ScrubReport};
+use crate::wire::traffic::TrafficReport;
 use crate::wire::upkeep::{Quarantined, Relief, ScrubState, SendOrder, Sent};
 use serde::{Deserialize, Serialize};
 
@@ -184,6 +186,35 @@ pub struct Heartbeat {
     pub disks: DiskReport,
     /// Its urgent scrubs. Empty before format level 7.
     pub scrubs: ScrubReport,
+    /// Its owner's traffic limits, and its usage. Empty before format level 7.
+    pub traffic: TrafficReport,
+}
+
+impl Heartbeat {
+    /// A heartbeat that reports nothing but `devices`.
+    #[must_use]
+    pub fn new(vendor: VendorId, devices: Vec<DeviceReport>) -> Self {
+        Self {
+            vendor,
+            devices,
+            in_flight_bytes: 0,
+            outcomes: Vec::new(),
+            damaged: Vec::new(),
+            found: Vec::new(),
+            directory: 0,
+            sent: Vec::new(),
+            relief: None,
+            scrub: ScrubState::default(),
+            release: String::new(),
+            leaving: false,
+            quarantined: Quarantined::default(),
+            life: None,
+            audits: None,
+            disks: DiskReport::default(),
+            scrubs: ScrubReport::default(),
+            traffic: TrafficReport::default(),
+        }
+    }
 }
 
 /// [`Heartbeat`] at format level 3.
@@ -309,6 +340,8 @@ pub struct HeartbeatReply {
     pub findings: Vec<Finding>,
     /// Scrubs that the vendor is to run.
     pub scrubs: ScrubOrders,
+    /// Where the gateways accept connections from vendors.
+    pub gateways: GatewayPorts,
 }
 
 /// The leader's word to a vendor that was told to end.

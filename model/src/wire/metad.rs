@@ -8,12 +8,14 @@ mod reserve;
 mod what_if;
 
 use crate::cluster_time::ClusterTime;
-use crate::codec::{follows, versioned};
+use crate::codec::{extends, follows, versioned};
 use crate::command::{Reply, SessionCommand};
 use crate::fat::rows::{ClassRow, ClassRow1, ClassRow2, InlineRow, LeaseRow, VendorRow};
 use crate::ids::{ClusterId, Epoch, KekId, LeaseId, ReservationId, SessionId, UserId, VendorId};
 use crate::wire::agent::DamagedCopy;
 use crate::wire::chunk::{Grant, PublicKey};
+use crate::wire::traffic::TrafficReport;
+use crate::wire::trust::TrustRules;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -88,7 +90,34 @@ pub struct RenewSessionReply {
     pub inline: InlineRow,
     /// The cluster's format level; 0 if it was not told.
     pub format_level: u32,
+    /// The traffic of vendors whose owners have set limits.
+    pub traffic: Vec<(VendorId, TrafficReport)>,
+    /// Placement rules that follow from limited trust in vendors.
+    pub trust: TrustRules,
 }
+
+/// [`RenewSessionReply`] at format levels 5 and 6.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RenewSessionReply3 {
+    /// See [`RenewSessionReply::cluster_time`].
+    pub cluster_time: ClusterTime,
+    /// See [`RenewSessionReply::index`].
+    pub index: u64,
+    /// See [`RenewSessionReply::leases`].
+    pub leases: Vec<LeaseRow>,
+    /// See [`RenewSessionReply::vendors`].
+    pub vendors: Vec<VendorInfo>,
+    /// See [`RenewSessionReply::classes`].
+    pub classes: Vec<ClassRow>,
+    /// See [`RenewSessionReply::inline`].
+    pub inline: InlineRow,
+    /// See [`RenewSessionReply::format_level`].
+    pub format_level: u32,
+}
+
+extends!(RenewSessionReply3 {
+    cluster_time, index, leases, vendors, classes, inline, format_level
+} by RenewSessionReply { traffic: Vec::new(), trust: TrustRules::default() });
 
 /// [`RenewSessionReply`] at format level 3.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -107,7 +136,7 @@ pub struct RenewSessionReply2 {
     pub inline: InlineRow,
 }
 
-impl From<RenewSessionReply2> for RenewSessionReply {
+impl From<RenewSessionReply2> for RenewSessionReply3 {
     fn from(old: RenewSessionReply2) -> Self {
         Self {
             cluster_time: old.cluster_time,
@@ -121,8 +150,8 @@ impl From<RenewSessionReply2> for RenewSessionReply {
     }
 }
 
-impl From<&RenewSessionReply> for RenewSessionReply2 {
-    fn from(new: &RenewSessionReply) -> Self {
+impl From<&RenewSessionReply3> for RenewSessionReply2 {
+    fn from(new: &RenewSessionReply3) -> Self {
         Self {
             cluster_time: new.cluster_time,
             index: new.index,
@@ -420,4 +449,5 @@ versioned!(
     EndSessionRequest,
 );
 follows!(RenewSessionReply2 after RenewSessionReply1, level 3);
-follows!(RenewSessionReply after RenewSessionReply2, level 5);
+follows!(RenewSessionReply3 after RenewSessionReply2, level 5);
+follows!(RenewSessionReply after RenewSessionReply3, level 7);

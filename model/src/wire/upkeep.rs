@@ -10,6 +10,7 @@ use crate::wire::agent::Leave;
 use crate::wire::chunk::{ChunkHeader, ChunkRefusal, SignedReceipts};
 use crate::wire::disks::SpaceReport;
 use crate::wire::scrub::ScrubReport;
+use crate::wire::traffic::TrafficReport;
 use serde::{Deserialize, Serialize};
 
 /// The leader's word to a vendor: verify your copy and send it on. It comes again with every answer until the vendor
@@ -269,6 +270,8 @@ pub struct UpkeepReply {
     pub space: SpaceReport,
     /// The urgent scrubs of each vendor, as last reported.
     pub scrubs: Vec<(VendorId, ScrubReport)>,
+    /// The traffic of each vendor, as last reported.
+    pub traffic: Vec<(VendorId, TrafficReport)>,
 }
 
 /// [`UpkeepReply`] at format level 4.
@@ -291,7 +294,7 @@ pub struct UpkeepReply2 {
 }
 
 extends!(UpkeepReply2 { chunks, surveying, vendors, moves, waiting, oldest_ms, backup } by UpkeepReply {
-    health: None, space: SpaceReport::default(), scrubs: Vec::new()
+    health: None, space: SpaceReport::default(), scrubs: Vec::new(), traffic: Vec::new()
 });
 
 /// [`UpkeepReply`] at format level 3.

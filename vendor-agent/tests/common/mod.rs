@@ -287,6 +287,7 @@ impl MetadClient for FakeMetad {
                 receipts: state.receipts.iter().copied().collect(),
                 findings: Vec::new(),
                 scrubs: Default::default(),
+                gateways: Default::default(),
             })
         });
         Box::pin(async move { reply })

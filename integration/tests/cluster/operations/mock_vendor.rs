@@ -80,23 +80,8 @@ impl MockVendor {
     /// Sends one heartbeat and returns the vendor's open audit. Releases without audits send `None` for `audits`.
     pub async fn heartbeat(&self, audits: Option<Vec<AuditAnswer>>) -> anyhow::Result<Option<AuditOrder>> {
         let heartbeat = Heartbeat {
-            vendor: self.vendor,
-            devices: self.devices.clone(),
-            in_flight_bytes: 0,
-            outcomes: Vec::new(),
-            damaged: Vec::new(),
-            found: Vec::new(),
-            directory: 0,
-            sent: Vec::new(),
-            relief: None,
-            scrub: Default::default(),
-            release: String::new(),
-            leaving: false,
-            quarantined: Default::default(),
-            life: None,
             audits,
-            disks: Default::default(),
-            scrubs: Default::default(),
+            ..Heartbeat::new(self.vendor, self.devices.clone())
         };
         let call = self.client.call::<_, HeartbeatReply, MetadError>(
             &self.metad,

@@ -9,7 +9,9 @@ use crate::ids::{CopyId, Epoch, LeaseId, Life, VendorId};
 use crate::wire::audit::{AuditAnswer, AuditOrder};
 use crate::wire::chunk::PublicKey;
 use crate::wire::disks::DiskReport;
+use crate::wire::outbound::GatewayPorts;
 use crate::wire::scrub::{ScrubOrders, ScrubReport};
+use crate::wire::traffic::TrafficReport;
 use crate::wire::upkeep::{Quarantined, Relief, ScrubState, SendOrder, Sent};
 use serde::{Deserialize, Serialize};
 
@@ -90,10 +92,14 @@ pub struct HeartbeatReply5 {
 extends!(Heartbeat5 {
     vendor, devices, in_flight_bytes, outcomes, damaged, found, directory, sent, relief, scrub, release,
     leaving, quarantined, life, audits
-} by Heartbeat { disks: DiskReport::default(), scrubs: ScrubReport::default() });
+} by Heartbeat {
+    disks: DiskReport::default(), scrubs: ScrubReport::default(), traffic: TrafficReport::default()
+});
 follows!(Heartbeat after Heartbeat5, level 7);
 extends!(HeartbeatReply5 {
     epoch, term, cluster_time, issuers, revoked, directory, closed, close, erase, interval_ms, leader, send,
     leave, quarantine_ends, founded, audits, receipts
-} by HeartbeatReply { findings: Vec::new(), scrubs: ScrubOrders::default() });
+} by HeartbeatReply {
+    findings: Vec::new(), scrubs: ScrubOrders::default(), gateways: GatewayPorts::default()
+});
 follows!(HeartbeatReply after HeartbeatReply5, level 7);
