@@ -173,7 +173,7 @@ impl Agent {
                 HopReport::Failed { vendor, refusal, .. } if vendor == to => {
                     return Err(lock(&fault).take().unwrap_or(refusal));
                 }
-                HopReport::Stored { .. } | HopReport::Failed { .. } => {}
+                HopReport::Stored { .. } | HopReport::Failed { .. } | HopReport::Progress { .. } => {}
             }
         }
         Err(ChunkRefusal::Link("the target ended without a report".to_owned()))

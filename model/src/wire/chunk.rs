@@ -223,7 +223,7 @@ pub enum ChunkRefusal {
     Link(String),
 }
 
-/// What comes back up the chain for one chunk, as it arises: one message per hop.
+/// What comes back up the chain for one chunk, as it arises: one outcome per hop, possibly after progress reports.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HopReport {
     /// `vendor` has signed; the batch names this chunk's copy (among others).
@@ -243,6 +243,28 @@ pub enum HopReport {
         /// Why.
         refusal: ChunkRefusal,
     },
+    /// `vendor` is still receiving the chunk. It sends this about once a second if more bytes have arrived, and only to callers
+    /// of at least [`PROGRESS_LEVEL`]. The count is not signed and may be false.
+    Progress {
+        /// The receiving hop.
+        vendor: VendorId,
+        /// Stored bytes of the chunk that have arrived so far.
+        received_bytes: u64,
+    },
+}
+
+/// The first format level that can decode [`HopReport::Progress`].
+pub const PROGRESS_LEVEL: u32 = 7;
+
+impl HopReport {
+    /// The vendor whose outcome this reports, or `None` for a progress report.
+    #[must_use]
+    pub fn outcome_of(&self) -> Option<VendorId> {
+        match self {
+            Self::Stored { vendor, .. } | Self::Failed { vendor, .. } => Some(*vendor),
+            Self::Progress { .. } => None,
+        }
+    }
 }
 
 /// Asks a vendor for stored bytes of a copy.

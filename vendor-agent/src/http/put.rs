@@ -12,7 +12,7 @@ use std::sync::Arc;
 use ullage_model::codec;
 use ullage_model::ids::Digest;
 use ullage_model::units;
-use ullage_model::wire::chunk::{ChunkHeader, ChunkPart, ChunkRefusal};
+use ullage_model::wire::chunk::{ChunkHeader, ChunkPart, ChunkRefusal, PROGRESS_LEVEL};
 use ullage_transport::api::{StreamRequest, StreamResponse, level_of, refusal, streamed, text};
 use ullage_transport::frame::{FrameReader, framed};
 use ullage_transport::identity::{Identity, Peer};
@@ -42,7 +42,7 @@ pub(super) async fn put(agent: Arc<Agent>, peer: Peer, request: StreamRequest) -
     let bytes = units::stored_bytes(header.plaintext_bytes);
     match agent.begin_chunk(header).await {
         Ok(begun) => {
-            let reports = begun.take(parts(reader, bytes));
+            let reports = begun.take(parts(reader, bytes), level >= PROGRESS_LEVEL);
             streamed(reports.map(move |report| Ok(framed(&codec::encode_at(&report, level)))))
         }
         Err(refused) => refusal(&refused, level),

@@ -2,6 +2,7 @@
 //! here: every hop checks for itself.
 
 use super::Admitted;
+use super::reports::Reports;
 use crate::agent::Agent;
 use crate::environment::ChunkParts;
 use futures::StreamExt as _;
@@ -15,11 +16,7 @@ use ullage_model::wire::chunk::{ChunkHeader, ChunkPart, ChunkRefusal, HopReport}
 pub(super) type Next = mpsc::UnboundedSender<Result<ChunkPart, ChunkRefusal>>;
 
 /// Starts passing the chunk on; `None` if this is the last hop.
-pub(super) fn start(
-    agent: &Arc<Agent>,
-    admitted: &Admitted,
-    reports: mpsc::Sender<HopReport>,
-) -> Option<Next> {
+pub(super) fn start(agent: &Arc<Agent>, admitted: &Admitted, reports: Reports) -> Option<Next> {
     let (_, rest) = admitted.header.route.split_first()?;
     let next = rest.first()?.vendor;
     let header = ChunkHeader {
@@ -45,23 +42,31 @@ pub(super) fn start(
     Some(sender)
 }
 
-/// Passes on what comes back, at most one report per hop, and says so if the next hop says nothing. Goes on when
+/// Passes on what comes back, at most one outcome per hop, and says so if the next hop says nothing. Goes on when
 /// nobody listens any more: the hops behind are served all the same.
 async fn relay(
-    answers: crate::environment::HopReports,
+    mut answers: crate::environment::HopReports,
     next: VendorId,
     me: VendorId,
     hops: usize,
-    reports: &mpsc::Sender<HopReport>,
+    reports: &Reports,
 ) {
-    let mut answers = answers.take(hops);
+    let mut outcomes = 0;
     let mut heard = false;
-    while let Some(report) = answers.next().await {
-        let report = from_here(report, next, me);
-        let (HopReport::Stored { vendor, .. } | HopReport::Failed { vendor, .. }) = &report;
-        heard |= *vendor == next;
-        // A sender that went away needs no report.
-        let _ = reports.send(report).await;
+    while outcomes < hops
+        && let Some(report) = answers.next().await
+    {
+        if let HopReport::Progress {
+            vendor,
+            received_bytes,
+        } = report
+        {
+            reports.progress(vendor, received_bytes);
+            continue;
+        }
+        outcomes += 1;
+        heard |= report.outcome_of() == Some(next);
+        reports.outcome(from_here(report, next, me)).await;
     }
     if !heard {
         let refusal = ChunkRefusal::Link("the next hop ended without a report".to_owned());
@@ -70,7 +75,7 @@ async fn relay(
             from: Some(me),
             refusal,
         };
-        let _ = reports.send(failed).await;
+        reports.outcome(failed).await;
     }
 }
 

@@ -5,6 +5,7 @@ mod forward;
 mod memory;
 mod receive;
 mod rechunk;
+mod reports;
 mod write;
 
 use crate::agent::Agent;
@@ -16,8 +17,9 @@ use crate::receipts::{Pending, Written};
 use futures::StreamExt as _;
 pub(crate) use memory::Intake;
 use memory::Memory;
+use reports::Reports;
 use std::sync::Arc;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 use ullage_model::ids::{CopyId, VendorId};
 use ullage_model::limits::{CHUNK_BYTES_MAX, COPIES_MAX, PIECES_MAX};
 use ullage_model::units;
@@ -47,11 +49,10 @@ pub(crate) struct Begun {
 
 impl Begun {
     /// Takes the chunk's bytes. One report per hop comes back as it arises; the work goes on if they are
-    /// dropped.
-    pub(crate) fn take(self, parts: ChunkParts) -> HopReports {
+    /// dropped. If `with_progress` is set, progress reports precede them.
+    pub(crate) fn take(self, parts: ChunkParts, with_progress: bool) -> HopReports {
         let Self { agent, admitted } = self;
-        let hops = admitted.header.route.len();
-        let (reports, receiver) = mpsc::channel(hops.clamp(1, COPIES_MAX as usize) + 1);
+        let (reports, stream) = Reports::new(admitted.header.route.len(), with_progress);
         tokio::spawn(async move {
             let vendor = admitted.me;
             let report = match agent.store(admitted, parts, &reports).await {
@@ -68,25 +69,21 @@ impl Begun {
                     }
                 }
             };
-            // A sender that went away needs no report: its lease's close settles what it left.
-            let _ = reports.send(report).await;
+            reports.outcome(report).await;
         });
-        futures::stream::unfold(receiver, |mut receiver| async move {
-            Some((receiver.recv().await?, receiver))
-        })
-        .boxed()
+        stream
     }
 }
 
 impl Agent {
     /// Takes a chunk: the first entry of the header's route is this vendor; the rest of the route is served
     /// by passing the chunk on while it is still coming in. One report per hop comes back as it arises. The
-    /// work goes on if the caller drops the reports.
+    /// work goes on if the caller drops the reports. The caller is in this process, so it gets no progress reports.
     pub async fn put_chunk(self: &Arc<Self>, header: ChunkHeader, parts: ChunkParts) -> HopReports {
         let agent = Arc::clone(self);
         let begun = async move {
             match agent.begin_chunk(header).await {
-                Ok(begun) => begun.take(parts),
+                Ok(begun) => begun.take(parts, false),
                 Err(refusal) => {
                     let vendor = agent.vendor().unwrap_or_default();
                     let failed = HopReport::Failed {
@@ -131,10 +128,10 @@ impl Agent {
         self: &Arc<Self>,
         mut admitted: Admitted,
         parts: ChunkParts,
-        reports: &mpsc::Sender<HopReport>,
+        reports: &Reports,
     ) -> Result<SignedReceipts, ChunkRefusal> {
         let next = forward::start(self, &admitted, reports.clone());
-        let received = receive::receive(self, &admitted, parts, next).await?;
+        let received = receive::receive(self, &admitted, parts, next, reports).await?;
         let copy = admitted.copy;
         if let Some(known) = self.lookup(copy).await? {
             return self.known(&admitted, &received, &known).await;

@@ -2,17 +2,21 @@
 
 use super::Admitted;
 use super::forward::Next;
+use super::reports::Reports;
 use crate::agent::Agent;
 use crate::environment::ChunkParts;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use std::time::Duration;
+use tokio::time::Instant;
 use ullage_model::ids::Digest;
 use ullage_model::units;
 use ullage_model::wire::chunk::{ChunkPart, ChunkRefusal};
 
 /// How often a waiting upload looks whether its lease was closed.
 const TICK: Duration = Duration::from_secs(1);
+/// The shortest time between two progress reports, and before the first.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// Ticks without a byte after which the sender counts as gone.
 const IDLE_TICKS: u32 = 30;
 /// How long a chunk may take beside what the slowest rate allows …
@@ -34,9 +38,10 @@ pub(super) async fn receive(
     admitted: &Admitted,
     parts: ChunkParts,
     next: Option<Next>,
+    reports: &Reports,
 ) -> Result<Received, ChunkRefusal> {
     let allowed = time_allowed(units::stored_bytes(admitted.header.plaintext_bytes));
-    let taking = take(agent, admitted, parts, next.as_ref());
+    let taking = take(agent, admitted, parts, next.as_ref(), reports);
     let result = tokio::time::timeout(allowed, taking)
         .await
         .unwrap_or(Err(ChunkRefusal::Cut));
@@ -57,11 +62,13 @@ async fn take(
     admitted: &Admitted,
     mut parts: ChunkParts,
     next: Option<&Next>,
+    reports: &Reports,
 ) -> Result<Received, ChunkRefusal> {
     let expected = units::stored_bytes(admitted.header.plaintext_bytes);
     let mut hasher = blake3::Hasher::new();
     let mut received = Vec::new();
     let mut length = 0u64;
+    let mut reported_at = Instant::now();
     loop {
         let part = next_part(agent, admitted, &mut parts).await?;
         if let Some(next) = next {
@@ -77,6 +84,10 @@ async fn take(
                 hasher.update(&bytes);
                 if !bytes.is_empty() {
                     received.push(bytes);
+                    if reported_at.elapsed() >= PROGRESS_INTERVAL {
+                        reported_at = Instant::now();
+                        reports.progress(admitted.me, length);
+                    }
                 }
             }
             ChunkPart::End(digest) => {

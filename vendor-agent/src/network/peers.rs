@@ -195,16 +195,10 @@ fn reports(vendor: VendorId, body: Answer, progress: Arc<Progress>) -> HopReport
             Err(_) if heard => return None,
             Err(refusal) => return Some((failed(vendor, refusal), (None, progress, true))),
         };
-        let heard = heard || subject(&report) == vendor;
+        let heard = heard || report.outcome_of() == Some(vendor);
         Some((report, (Some(messages), progress, heard)))
     })
     .boxed()
-}
-
-fn subject(report: &HopReport) -> VendorId {
-    match report {
-        HopReport::Stored { vendor, .. } | HopReport::Failed { vendor, .. } => *vendor,
-    }
 }
 
 async fn next(

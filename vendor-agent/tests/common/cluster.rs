@@ -450,9 +450,11 @@ async fn answered(response: Response<Answer>) -> Put {
             let mut all = messages(response.into_body(), 1 << 20);
             while let Some(message) = all.next().await {
                 let report: HopReport = codec::decode(&message.unwrap()).unwrap();
-                let (HopReport::Stored { vendor, .. } | HopReport::Failed { vendor, .. }) = &report;
+                let Some(vendor) = report.outcome_of() else {
+                    continue;
+                };
                 assert!(
-                    reports.insert(*vendor, report.clone()).is_none(),
+                    reports.insert(vendor, report.clone()).is_none(),
                     "one report per hop"
                 );
             }

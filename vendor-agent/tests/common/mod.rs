@@ -584,6 +584,7 @@ pub async fn put(
                 .expect("the list names the copy"))
         }
         HopReport::Failed { refusal, .. } => Err(refusal),
+        HopReport::Progress { .. } => panic!("a caller in the same process gets no progress reports"),
     }
 }
 

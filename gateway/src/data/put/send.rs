@@ -216,6 +216,7 @@ impl<'a> Sending<'a> {
                         from,
                         refusal,
                     } => self.failed(leg, vendor, from, &refusal),
+                    HopReport::Progress { .. } => {}
                 }
             }
             Event::Refused(leg, refusal) => self.fail_leg(leg, &refusal),

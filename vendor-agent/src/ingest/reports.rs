@@ -1,0 +1,45 @@
+//! The reports that go back to the sender of a chunk: the outcome of each hop, and progress reports before them.
+
+use crate::environment::HopReports;
+use futures::StreamExt as _;
+use tokio::sync::mpsc;
+use ullage_model::ids::VendorId;
+use ullage_model::wire::chunk::HopReport;
+
+/// The sending end of a chunk's reports.
+#[derive(Clone)]
+pub(super) struct Reports {
+    sender: mpsc::Sender<HopReport>,
+    /// Whether the caller wants progress reports. Older releases cannot decode them.
+    with_progress: bool,
+}
+
+impl Reports {
+    /// Creates both ends for a route of `hops` vendors.
+    pub(super) fn new(hops: usize, with_progress: bool) -> (Self, HopReports) {
+        let (sender, mut receiver) = mpsc::channel(2 * hops.max(1));
+        let stream = futures::stream::poll_fn(move |context| receiver.poll_recv(context));
+        let reports = Self {
+            sender,
+            with_progress,
+        };
+        (reports, stream.boxed())
+    }
+
+    /// Reports the outcome of a hop.
+    pub(super) async fn outcome(&self, report: HopReport) {
+        // If the sender has gone, closing its lease cleans up what it left.
+        let _ = self.sender.send(report).await;
+    }
+
+    /// Reports progress without waiting. Half of the queue stays free for outcomes.
+    pub(super) fn progress(&self, vendor: VendorId, received_bytes: u64) {
+        if self.with_progress && self.sender.capacity() > self.sender.max_capacity() / 2 {
+            // A lost report does no harm, because the next one contains the total.
+            let _ = self.sender.try_send(HopReport::Progress {
+                vendor,
+                received_bytes,
+            });
+        }
+    }
+}
