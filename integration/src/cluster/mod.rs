@@ -4,15 +4,19 @@
 //! invitation for each vendor, agents.
 
 mod distance;
+mod line;
+mod nat;
 mod network;
 mod node;
 mod plan;
 
+pub use line::{Line, LineBytes, MAX_QUEUE_DELAY};
+pub use nat::Nat;
 pub use network::{Direction, Host, Limit, Network, Placement};
 pub use node::{Node, Service};
 pub use plan::{AgentPlan, IMPATIENT, Plan};
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -208,6 +212,22 @@ impl Cluster {
         Ok(index)
     }
 
+    /// Adds a host behind a home router on which nothing runs yet: see [`Host::command`].
+    ///
+    /// # Errors
+    /// As [`Network::add_behind_router`].
+    pub fn add_host(&mut self, line: Option<Line>, nat: bool) -> anyhow::Result<Host> {
+        self.network.add_behind_router(line, nat)
+    }
+
+    /// Reserves an address for [`Nat::change_public_address`].
+    ///
+    /// # Errors
+    /// If none is left.
+    pub fn unused_address(&mut self) -> anyhow::Result<Ipv4Addr> {
+        self.network.unused_address()
+    }
+
     /// All services.
     pub fn nodes_mut(&mut self) -> impl Iterator<Item = &mut Node> {
         self.metads
@@ -391,7 +411,15 @@ impl Cluster {
     fn prepare_agent(&mut self, agent: &AgentPlan) -> anyhow::Result<()> {
         let name = format!("vendor-{}", self.agents.len() + 1);
         let directory = self.make_directory(&name)?;
-        let host = self.network.add(agent.routers)?;
+        let host = if agent.line.is_some() || agent.nat {
+            ensure!(
+                agent.routers == 0,
+                "a vendor with a line or NAT has no further routers"
+            );
+            self.add_host(agent.line, agent.nat)?
+        } else {
+            self.network.add(agent.routers)?
+        };
         for device in 1..=agent.devices {
             make_directory(&device_path(&directory, device))?;
         }

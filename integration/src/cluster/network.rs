@@ -4,10 +4,12 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::process::Command;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context as _, bail, ensure};
 
+use super::line::{self, Counters, Line, LineBytes};
+use super::nat::Nat;
 use crate::clients::find;
 
 /// Where services run.
@@ -59,8 +61,12 @@ pub struct Host {
     pub ip: Ipv4Addr,
     /// Its namespace, if it has one.
     namespace: Option<String>,
-    /// The bridge's end of its line, if it has one.
-    line: Option<String>,
+    /// The bridge's interface towards it, if it has one.
+    bridge_port: Option<String>,
+    /// The counters of its emulated line, if it has one.
+    line: Option<Arc<Counters>>,
+    /// Its NAT router, if it has one.
+    nat: Option<Arc<Nat>>,
 }
 
 impl Host {
@@ -77,6 +83,32 @@ impl Host {
             None => Vec::new(),
             Some(name) => ["ip", "netns", "exec", name].map(str::to_owned).to_vec(),
         }
+    }
+
+    /// A command that runs `program` on this host.
+    #[must_use]
+    pub fn command(&self, program: &std::path::Path) -> Command {
+        crate::daemon::apart(&self.wrapper(), program)
+    }
+
+    /// The bytes that its emulated line has carried so far.
+    ///
+    /// # Errors
+    /// If the host has no such line.
+    pub fn line_bytes(&self) -> anyhow::Result<LineBytes> {
+        Ok(self
+            .line
+            .as_ref()
+            .context("the host has no emulated line")?
+            .read())
+    }
+
+    /// Its NAT router.
+    ///
+    /// # Errors
+    /// If the host is not behind one.
+    pub fn nat(&self) -> anyhow::Result<&Nat> {
+        self.nat.as_deref().context("the host is not behind NAT")
     }
 
     fn namespace(&self) -> anyhow::Result<&str> {
@@ -120,7 +152,7 @@ impl Host {
     /// Outside namespaces, or if `tc` refuses.
     pub fn limit(&self, limit: Option<Limit>) -> anyhow::Result<()> {
         let namespace = Some(self.namespace()?);
-        let line = self.line.as_deref().context("it has no line")?;
+        let line = self.bridge_port.as_deref().context("it has no line")?;
         for (namespace, device) in [(namespace, "eth0"), (None, line)] {
             let rate = limit.map(|limit| format!("{}bit", limit.bytes_per_second * 8));
             let arguments = match &rate {
@@ -238,10 +270,8 @@ impl Network {
     /// # Errors
     /// If it cannot be set up.
     pub fn add(&mut self, routers: u8) -> anyhow::Result<Host> {
-        ensure!(self.hosts < FIRST_ROUTER - 1, "a test network has 200 hosts");
-        self.hosts += 1;
-        let ip = self.address(self.hosts);
-        let (namespace, line) = match self.placement {
+        let ip = self.unused_address()?;
+        let (namespace, bridge_port) = match self.placement {
             Placement::Loopback => {
                 ensure!(routers == 0, "there are no routers on loopback");
                 (None, None)
@@ -251,7 +281,65 @@ impl Network {
                 Some(self.name("v", self.hosts)),
             ),
         };
-        Ok(Host { ip, namespace, line })
+        Ok(Host {
+            ip,
+            namespace,
+            bridge_port,
+            line: None,
+            nat: None,
+        })
+    }
+
+    /// Adds a host behind a home router, with an emulated line between the two, NAT on the router, or both.
+    ///
+    /// # Errors
+    /// Outside namespaces, or if the host cannot be set up.
+    pub fn add_behind_router(&mut self, line: Option<Line>, nat: bool) -> anyhow::Result<Host> {
+        ensure!(
+            self.placement == Placement::Namespaces,
+            "emulated lines and NAT need Placement::Namespaces"
+        );
+        let address = self.unused_address()?;
+        let number = self.hosts;
+        let host = self.make_namespace("h", number)?;
+        let router = self.make_namespace("r", number)?;
+        let line = if let Some(line) = line {
+            let host_end = tun(&self.name("t", number), &host, "eth0")?;
+            let router_end = tun(&self.name("u", number), &router, "in0")?;
+            Some(Arc::new(line::connect(line, host_end, router_end)?))
+        } else {
+            veth(&host, "eth0", &router, "in0")?;
+            None
+        };
+        self.forward_to(&router, FIRST_ROUTER, address)?;
+        self.up(&host, address, true)?;
+        let bridge_port = self.name("v", number);
+        ip_add_outer(&bridge_port, &router)?;
+        ip(&["link", "set", &bridge_port, "master", &self.name("b", 0), "up"])?;
+        self.up(&router, address, false)?;
+        let nat = if nat {
+            let public = self.unused_address()?;
+            Some(Arc::new(Nat::install(&router, public, self.address(OWN_HOST))?))
+        } else {
+            None
+        };
+        Ok(Host {
+            ip: address,
+            namespace: Some(host),
+            bridge_port: Some(bridge_port),
+            line,
+            nat,
+        })
+    }
+
+    /// Reserves an address that no host has.
+    ///
+    /// # Errors
+    /// If none is left.
+    pub fn unused_address(&mut self) -> anyhow::Result<Ipv4Addr> {
+        ensure!(self.hosts < FIRST_ROUTER - 1, "a test network has 200 hosts");
+        self.hosts += 1;
+        Ok(self.address(self.hosts))
     }
 
     fn address(&self, host: u8) -> Ipv4Addr {
@@ -301,18 +389,7 @@ impl Network {
                 .context("too many routers in a row")?;
             let name = self.make_namespace(&format!("r{number}-"), index)?;
             veth(&inner, "eth0", &name, "in0")?;
-            set(&name, "ip_forward", "1")?;
-            set(&name, "conf/all/rp_filter", "0")?;
-            answer_for_others(&name, "in0")?;
-            let own = format!("{}/32", self.address(index));
-            run(Some(&name), "ip", &["addr", "add", &own, "dev", "in0"], "")?;
-            run(Some(&name), "ip", &["link", "set", "in0", "up"], "")?;
-            run(
-                Some(&name),
-                "ip",
-                &["route", "add", &ip.to_string(), "dev", "in0"],
-                "",
-            )?;
+            self.forward_to(&name, index, ip)?;
             self.up(&inner, ip, inner == host)?;
             inner = name;
         }
@@ -320,6 +397,22 @@ impl Network {
         self::ip(&["link", "set", &outer, "master", &bridge, "up"])?;
         self.up(&inner, ip, inner == host)?;
         Ok(host)
+    }
+
+    /// Makes a namespace a router with the address number `index`, which reaches `host` through its `in0`.
+    fn forward_to(&self, router: &str, index: u8, host: Ipv4Addr) -> anyhow::Result<()> {
+        set(router, "ip_forward", "1")?;
+        set(router, "conf/all/rp_filter", "0")?;
+        answer_for_others(router, "in0")?;
+        let own = format!("{}/32", self.address(index));
+        run(Some(router), "ip", &["addr", "add", &own, "dev", "in0"], "")?;
+        run(Some(router), "ip", &["link", "set", "in0", "up"], "")?;
+        run(
+            Some(router),
+            "ip",
+            &["route", "add", &host.to_string(), "dev", "in0"],
+            "",
+        )
     }
 
     /// Brings `eth0` of a namespace up: with the host's address, or as a router's side towards the bridge.
@@ -369,6 +462,24 @@ fn veth(one: &str, one_name: &str, other: &str, other_name: &str) -> anyhow::Res
     ])
 }
 
+/// Creates a TUN device under a temporary name and moves it into a namespace, where it is called `name`.
+fn tun(temporary: &str, namespace: &str, name: &str) -> anyhow::Result<std::fs::File> {
+    let device = line::open_tun(temporary)?;
+    // The kernel's queue is long so that only the line's own queue drops packets.
+    ip(&[
+        "link",
+        "set",
+        temporary,
+        "netns",
+        namespace,
+        "name",
+        name,
+        "txqueuelen",
+        "10000",
+    ])?;
+    Ok(device)
+}
+
 /// A pair between the test's own namespace (`outer`) and `eth0` of another.
 fn ip_add_outer(outer: &str, namespace: &str) -> anyhow::Result<()> {
     let _ = ip(&["link", "del", outer]);
@@ -404,7 +515,12 @@ fn ip(arguments: &[&str]) -> anyhow::Result<()> {
 }
 
 /// Runs a network tool, in a namespace if one is given.
-fn run(namespace: Option<&str>, tool: &str, arguments: &[&str], input: &str) -> anyhow::Result<()> {
+pub(super) fn run(
+    namespace: Option<&str>,
+    tool: &str,
+    arguments: &[&str],
+    input: &str,
+) -> anyhow::Result<()> {
     use std::io::Write as _;
     use std::process::Stdio;
     let path = tool_path(tool).with_context(|| format!("{tool} is not installed"))?;

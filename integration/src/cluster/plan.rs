@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use super::line::Line;
 use super::network::{Host, Placement};
 
 /// Ports, as operators have them.
@@ -16,6 +17,8 @@ pub(super) const METAD_ADMIN_PORT: u16 = 9311;
 pub(super) const AGENT_PORT: u16 = 9320;
 /// The vendor agent's health and metrics.
 pub(super) const AGENT_ADMIN_PORT: u16 = 9321;
+/// The port at which a gateway accepts outbound-only vendors.
+pub(super) const VENDOR_PORT: u16 = 9330;
 /// S3.
 pub(super) const S3_PORT: u16 = 9000;
 /// The gateway's admin API, health and metrics.
@@ -43,6 +46,8 @@ pub struct Plan {
     pub metad_settings: String,
     /// Further lines of every gateway's settings.
     pub gateway_settings: String,
+    /// Gives gateways a vendor port even if none of [`Plan::agents`] is outbound-only: for vendors that join later.
+    pub vendor_port: bool,
     /// Environment variables of every service.
     pub environment: Vec<(String, String)>,
 }
@@ -57,6 +62,7 @@ impl Default for Plan {
             placement: Placement::Loopback,
             metad_settings: String::new(),
             gateway_settings: String::new(),
+            vendor_port: false,
             environment: Vec::new(),
         }
     }
@@ -81,8 +87,20 @@ pub struct AgentPlan {
     pub routers: u8,
     /// How much longer than on loopback it takes to it and back; of vendors that are there from the beginning.
     pub round_trip: Duration,
+    /// An emulated line that carries all its packets. Needs [`Placement::Namespaces`].
+    pub line: Option<Line>,
+    /// Puts it behind a NAT router, which implies `outbound_only`. Needs [`Placement::Namespaces`].
+    pub nat: bool,
+    /// Makes it dial the gateways instead of listening.
+    pub outbound_only: bool,
     /// Further lines at the top of its settings.
     pub settings: String,
+}
+
+impl AgentPlan {
+    fn is_outbound_only(&self) -> bool {
+        self.outbound_only || self.nat
+    }
 }
 
 impl Default for AgentPlan {
@@ -96,6 +114,9 @@ impl Default for AgentPlan {
             price: 0,
             routers: 0,
             round_trip: Duration::ZERO,
+            line: None,
+            nat: false,
+            outbound_only: false,
             settings: String::new(),
         }
     }
@@ -123,14 +144,17 @@ pub(super) fn agent_toml(
     metads: &[Host],
 ) -> String {
     let zone = agent.zone.clone().unwrap_or_else(|| format!("zone-{name}"));
+    let reachability = if agent.is_outbound_only() {
+        "outbound_only = true".to_owned()
+    } else {
+        format!("listen = \"{}\"\nadvertise = \"{entrance}\"", host.at(AGENT_PORT))
+    };
     let mut text = format!(
-        "{}\ndata = {:?}\nname = {name:?}\nlisten = \"{}\"\nadvertise = \"{}\"\nadmin_listen = \"{}\"\n\
+        "{}\ndata = {:?}\nname = {name:?}\n{reachability}\nadmin_listen = \"{}\"\n\
          metad = {:?}\njoin_token_file = {:?}\nowner = \"tests\"\nregion = {:?}\nzone = {zone:?}\n\
          rack = \"one\"\nprice = {}\n",
         agent.settings,
         directory.join("data"),
-        host.at(AGENT_PORT),
-        entrance,
         host.at(AGENT_ADMIN_PORT),
         addresses(metads),
         directory.join(JOIN_TOKEN),
@@ -163,8 +187,14 @@ pub(super) fn gateway_toml(
     } else {
         "insecure = true\n"
     };
+    let vendor_port = if plan.vendor_port || plan.agents.iter().any(AgentPlan::is_outbound_only) {
+        let address = host.at(VENDOR_PORT);
+        format!("vendor_listen = \"{address}\"\nvendor_advertise = \"{address}\"\n")
+    } else {
+        String::new()
+    };
     format!(
-        "{}\ndata = {data:?}\nlisten = \"{}\"\nadmin_listen = \"{}\"\nmetad = {:?}\n\
+        "{}\n{vendor_port}data = {data:?}\nlisten = \"{}\"\nadmin_listen = \"{}\"\nmetad = {:?}\n\
          cluster_secret_file = {:?}\nkek_file = {:?}\nroot_access_key = {:?}\nroot_secret_key = {:?}\n{insecure}",
         plan.gateway_settings,
         host.at(S3_PORT),
