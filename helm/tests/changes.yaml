@@ -33,3 +33,4 @@ networkPolicy.consoleFrom: [{podSelector: {}}]
 networkPolicy.gatewayEgress: [{}]
 networkPolicy.jobsEgress: [{}]
 console.ingress.tls: [{secretName: changed}]
+outsideVendors.service.type: ClusterIP

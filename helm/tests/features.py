@@ -6,6 +6,7 @@ from pathlib import Path
 
 import yaml
 
+from objects import POD_NAME_LABEL
 from rendering import RELEASE, Chart, Object, name_of, of_kind, parsed, pods
 
 NAME = f"{RELEASE}-ullage"
@@ -19,6 +20,7 @@ def problems(chart: Chart, everything: Path, readme: Path) -> Iterator[str]:
     yield from ingress_publishes_only_console(objects)
     yield from pods_use_service_account(objects)
     yield from replicas_prefer_distinct_hosts(chart)
+    yield from outside_vendors_reach_each_pod(chart)
     yield from readme_pods_are_restricted(readme.read_text())
 
 
@@ -76,6 +78,25 @@ def replicas_prefer_distinct_hosts(chart: Chart) -> Iterator[str]:
     vendor, metad = (named(objects, "StatefulSet", name)["spec"]["template"]["spec"]["affinity"] for name in ("vendor", "metad"))
     if vendor.keys() != {"nodeAffinity", "podAntiAffinity"} or metad != {"podAntiAffinity": own}:
         yield f"wrong affinity: {vendor} for vendors, {metad} for metadata nodes"
+
+
+def outside_vendors_reach_each_pod(chart: Chart) -> Iterator[str]:
+    """Every address that a metadata node or gateway advertises is the name and port of a Service for that Pod alone."""
+    objects = chart.objects(values={"outsideVendors": {"enabled": True}, "metad": {"advertiseDomain": "a.test"}})
+    published = {
+        (f"{service['metadata']['annotations']['external-dns.alpha.kubernetes.io/hostname']}:{port['port']}", pod)
+        for service in of_kind(objects, "Service")
+        if (pod := service["spec"]["selector"].get(POD_NAME_LABEL))
+        for port in service["spec"]["ports"]
+    }
+    advertised = set()
+    for component, variable in (("metad", "ULLAGE_ADVERTISE"), ("gateway", "ULLAGE_VENDOR_ADVERTISE")):
+        spec = named(objects, "StatefulSet", component)["spec"]
+        address = next(entry["value"] for entry in spec["template"]["spec"]["containers"][0]["env"] if entry["name"] == variable)
+        names = [f"{NAME}-{component}-{number}" for number in range(spec["replicas"])]
+        advertised |= {(address.replace("$(POD_NAME)", name), name) for name in names}
+    if published != advertised:
+        yield f"outsideVendors publishes {sorted(published)}, but the Pods advertise {sorted(advertised)}"
 
 
 def readme_pods_are_restricted(readme: str) -> Iterator[str]:

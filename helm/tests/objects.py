@@ -7,6 +7,8 @@ from typing import Any
 from rendering import Object, is_hook, name_of, of_kind, pods
 
 STABLE_LABELS = {"app.kubernetes.io/name", "app.kubernetes.io/instance", "app.kubernetes.io/component"}
+# Kubernetes adds this label to the Pods of a StatefulSet, so their template does not have it.
+POD_NAME_LABEL = "statefulset.kubernetes.io/pod-name"
 # Which secrets a Pod may have, by its component: a node may read those of its Pods, whole.
 SECRETS = {
     "metad": {"cluster", "join"},
@@ -40,7 +42,7 @@ def labels(found: Object) -> dict[str, str]:
 
 
 def matches(selector: dict[str, str], found: Object) -> bool:
-    return selector.items() <= labels(found).items()
+    return {item for item in selector.items() if item[0] != POD_NAME_LABEL} <= labels(found).items()
 
 
 def selectors(objects: list[Object]) -> Iterator[str]:

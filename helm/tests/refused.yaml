@@ -39,3 +39,7 @@
 - {values: {gateway: {clusterIssuer: {enabled: true}}, networkPolicy: {enabled: true}}, says: [networkPolicy.gatewayEgress]}
 - {values: {networkPolicy: {gatewayEgress: [{port: 443}]}}, says: [networkPolicy.gatewayEgress.0, port]}
 - {values: {vendor: {zone: a, failureDomain: host}}, says: [vendor.zone, vendor.failureDomain]}
+- {values: {outsideVendors: {enabled: true}}, says: [metad.advertiseDomain]}
+- values: {outsideVendors: {enabled: true}, metad: {advertiseDomain: a.test}, gateway: {resources: {requests: {cpu: 1}}, autoscaling: {enabled: true}}}
+  says: [outsideVendors.enabled, gateway.autoscaling]
+- {values: {vendor: {config: {outbound_only: true}}}, says: [outsideVendors.enabled]}

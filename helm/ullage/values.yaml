@@ -283,6 +283,20 @@ service:
   # -- SingleStack, PreferDualStack or RequireDualStack; empty: as the cluster does
   ipFamilyPolicy: ""
 
+# Vendors outside the cluster, including those behind NAT. Requires `metad.advertiseDomain`.
+outsideVendors:
+  # -- Whether each metadata node (port 9310) and each gateway (port 9330) gets its own Service. The gateways become a StatefulSet
+  enabled: false
+  service:
+    # -- LoadBalancer, or ClusterIP behind your own TCP proxy
+    type: LoadBalancer
+    # -- Annotations of these Services, in addition to the host name for external-dns
+    annotations: {}
+    # -- Class of the load balancers
+    loadBalancerClass: ""
+    # -- Networks that the load balancers accept. Include the cluster's own, because its Pods use the same addresses
+    loadBalancerSourceRanges: []
+
 ingress:
   # -- Whether S3 is behind an Ingress
   enabled: false

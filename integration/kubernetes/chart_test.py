@@ -13,6 +13,7 @@ import volumes
 from availability import availability
 from node import NODE, Node, run
 from outside import outside
+from outside_vendors import outside_vendors
 from release import step
 from scheduling import scheduling
 
@@ -40,6 +41,7 @@ def all_scenarios(directory: Path) -> dict[str, Callable[[], None]]:
         "root-keys": lifecycle.root_keys,
         "kubectl-apply": lifecycle.kubectl_apply,
         "outside": outside,
+        "outside-vendors": outside_vendors,
         "availability": availability,
     }
 

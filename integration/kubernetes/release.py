@@ -56,7 +56,7 @@ class Release:
 
     def admin(self, *arguments: str) -> str:
         """Runs `ullage admin` in a gateway."""
-        return self.kubectl("exec", "deploy/ullage-gateway", "--", "ullage", "admin", *arguments)
+        return self.kubectl("exec", "service/ullage", "--", "ullage", "admin", *arguments)
 
     def pods(self) -> Pods:
         """Returns the Pods of the three services."""

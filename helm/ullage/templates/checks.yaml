@@ -32,6 +32,17 @@
   {{- end }}
 {{- end }}
 
+{{- if (.Values.outsideVendors).enabled }}
+  {{- if not $metad.advertiseDomain }}
+    {{- fail "outsideVendors.enabled requires metad.advertiseDomain: set the domain in which vendors look up the metadata nodes and gateways" }}
+  {{- end }}
+  {{- if $autoscaling.enabled }}
+    {{- fail "outsideVendors.enabled publishes each gateway under its own name, so their number must be fixed: disable gateway.autoscaling" }}
+  {{- end }}
+{{- else if (.Values.vendor.config).outbound_only }}
+  {{- fail "vendor.config.outbound_only requires the gateways' vendor port: set outsideVendors.enabled" }}
+{{- end }}
+
 {{- if ne (empty .Values.auth.rootUser) (empty .Values.auth.rootPassword) }}
   {{- fail "auth.rootUser and auth.rootPassword belong together: give both, or none to have a pair made" }}
 {{- end }}

@@ -47,6 +47,10 @@ spec:
     {{- with include "ullage.metrics.from" (list . 9321) }}{{ . | nindent 4 }}{{ end }}
   egress:
     {{- include "ullage.to.services" (list . $inside $metadPorts $vendorPorts) | nindent 4 }}
+    {{- if (.Values.outsideVendors).enabled }}
+    # Copies for outbound-only vendors go through the gateways.
+    - ports: [{port: 9330}]
+    {{- end }}
 ---
 # Gateways: reached by clients, and their admin port by jobs and the configured peers.
 apiVersion: networking.k8s.io/v1
@@ -63,6 +67,9 @@ spec:
         - podSelector: {matchLabels: {{ dict (printf "%s-client" (include "ullage.fullname" .)) "true" | toJson }}}
         - {{ include "ullage.peer" (list . "admin") | indent 10 | trim }}
       {{- end }}
+    {{- if (.Values.outsideVendors).enabled }}
+    - ports: [{port: 9330}]
+    {{- end }}
     - ports: [{port: 9001}]
       from:
         - {{ include "ullage.peer" (list . "admin") | indent 10 | trim }}

@@ -9,16 +9,23 @@
 {{- $_ := list $url $config.oidc_issuers | compact | join "," | set $config "oidc_issuers" }}
 {{- $config = merge $config (dict "oidc_ca_file" "/etc/ullage/issuer/ca.crt" "oidc_token_file" "/etc/ullage/issuer/token") }}
 {{- end }}
+{{- /* Outside vendors address each gateway by its own name, which only a StatefulSet keeps. */}}
+{{- $published := (.Values.outsideVendors).enabled }}
 apiVersion: apps/v1
-kind: Deployment
+kind: {{ if $published }}StatefulSet{{ else }}Deployment{{ end }}
 metadata:
   {{- include "ullage.metadata" (merge (dict "suffix" "gateway") $of) | nindent 2 }}
 spec:
   {{- if not $settings.autoscaling.enabled }}
   replicas: {{ $settings.replicas }}
   {{- end }}
+  {{- if $published }}
+  serviceName: {{ include "ullage.fullname" . }}-admin
+  podManagementPolicy: Parallel
+  {{- else }}
   strategy:
     rollingUpdate: {maxUnavailable: 0, maxSurge: 1}
+  {{- end }}
   selector:
     matchLabels:
       {{- include "ullage.selector" $of | nindent 6 }}
@@ -40,6 +47,12 @@ spec:
             - {name: ULLAGE_DATA, value: /var/lib/ullage}
             - {name: ULLAGE_LISTEN, value: ":9000"}
             - {name: ULLAGE_ADMIN_LISTEN, value: ":9001"}
+            {{- if $published }}
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - {name: ULLAGE_VENDOR_LISTEN, value: ":9330"}
+            - {name: ULLAGE_VENDOR_ADVERTISE, value: "$(POD_NAME).{{ .Values.metad.advertiseDomain }}:9330"}
+            {{- end }}
             - {name: ULLAGE_METAD, value: {{ include "ullage.metad.known" . | quote }}}
             - {name: ULLAGE_CLUSTER_SECRET_FILE, value: /etc/ullage/secrets/cluster}
             - {name: ULLAGE_KEK_FILE, value: /etc/ullage/secrets/kek}
@@ -69,6 +82,9 @@ spec:
           ports:
             - {name: s3, containerPort: 9000}
             - {name: admin, containerPort: 9001}
+            {{- if $published }}
+            - {name: vendors, containerPort: 9330}
+            {{- end }}
           {{- include "ullage.probes" $of | trim | nindent 10 }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/ullage}
