@@ -34,7 +34,7 @@ export JEMALLOC_SYS_WITH_LG_PAGE := 16
 endif
 
 .NOTPARALLEL:
-.PHONY: help run build build-needs test test-tools test-build test-unit test-cluster test-console test-upgrade test-install test-compatibility test-kubernetes lint fmt scripts alerts chart console console-check clippy deny advisories bench dist package image
+.PHONY: help run build build-needs test test-tools test-build test-build-cluster test-build-unit test-unit test-cluster test-console test-upgrade test-install test-compatibility test-kubernetes lint fmt scripts alerts chart console console-check clippy deny advisories bench dist package image
 
 help: ## This list.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "%-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -54,9 +54,12 @@ test: test-build test-unit test-cluster test-console ## Everything: unit tests, 
 test-tools: ## The clients that tests run, into target/test-tools.
 	@$(SCRIPTS)/test-tools.sh $(TOOLS)
 
-test-build: build-needs test-tools
-	$(CARGO) build $(FLAGS) --bin ullage
+test-build: test-build-cluster test-build-unit
+
+test-build-cluster: build test-tools
 	$(CARGO) test $(CLUSTER_TEST_FLAGS) $(CLUSTER_TESTS) --no-run
+
+test-build-unit: build-needs
 	$(CARGO) test $(CRATE_TEST_FLAGS) $(CRATE_TESTS) --no-run
 
 test-unit: ## Only the tests of single crates.
