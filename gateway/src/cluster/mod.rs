@@ -3,6 +3,7 @@
 
 pub mod agent_client;
 pub mod by_rule;
+pub mod flow;
 pub mod instance;
 pub(crate) mod kek_rotation;
 pub mod key_uses;

@@ -6,6 +6,7 @@ mod reserve;
 
 use crate::cluster::agent_client::AgentClient;
 use crate::cluster::by_rule::{ByRule, ByRules};
+use crate::cluster::flow::Flows;
 use crate::cluster::key_uses::KeyUses;
 use crate::cluster::metad_client::MetadClient;
 use crate::cluster::paths::PathTable;
@@ -140,6 +141,8 @@ pub struct GatewayContext {
     pub kek: Kek,
     /// Paths to vendors.
     pub paths: PathTable,
+    /// Measured rates and bytes in flight of the links to vendors.
+    pub flows: Flows,
     /// What went to and from vendors.
     pub transfers: TransferSums,
     /// Recent uses of access keys.

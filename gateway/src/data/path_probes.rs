@@ -64,6 +64,10 @@ fn follow(engine: &Engine, view: &View, due: &mut BTreeMap<VendorId, Instant>) {
         .context
         .paths
         .keep(|vendor| view.vendors.contains_key(&vendor));
+    engine
+        .context
+        .flows
+        .keep(|vendor| view.vendors.contains_key(&vendor));
 }
 
 fn take(
@@ -78,6 +82,7 @@ fn take(
             metrics.probes.with_label_values(&[outcome]).inc();
             let paths = &engine.context.paths;
             paths.probed(vendor, echo.round_trip, echo.hops, echo.lost);
+            engine.context.flows.probed(vendor, echo.round_trip);
         }
         Err(refusal) => {
             tracing::debug!(%vendor, %refusal, "a vendor is not reached by probes");

@@ -5,6 +5,7 @@
 //! are fresh now, look up, authorize and try again (within bounds).
 
 use crate::cluster::agent_client::AgentClient;
+use crate::cluster::flow::Flows;
 use crate::cluster::kek_rotation;
 use crate::cluster::key_uses::KeyUses;
 use crate::cluster::metad_client::MetadClient;
@@ -133,6 +134,7 @@ impl Store {
             let context = Arc::new(GatewayContext {
                 metad: parts.metad,
                 agents: parts.agents,
+                flows: Flows::new(Arc::clone(&parts.clock)),
                 clock: parts.clock,
                 random: parts.random,
                 kek: parts.kek,
