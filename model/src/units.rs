@@ -1,12 +1,14 @@
 //! How many bytes things take: plaintext to stored, and `room`, the one rule for the room of a chunk. And how people
 //! write numbers of bytes and times.
 
+mod rate;
 mod share;
 mod written;
 
 use crate::limits::{
     ALIGNED_RECORD_BYTES, BLOCK_BYTES, FRAME_BYTES, FRAME_CRC_BYTES, FRAME_TAG_BYTES, RECORD_HEADER_BYTES,
 };
+pub use rate::{parse_rate, rate, rate_in_words};
 pub use share::{PARTS, as_share, parse_share, percent, share};
 pub use written::{
     Amount, bytes, in_words, milliseconds, money, parse_bytes, parse_milliseconds, parse_seconds, parse_time,

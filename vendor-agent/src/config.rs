@@ -61,10 +61,10 @@ pub struct Config {
     #[serde(default)]
     pub price: u64,
     /// Bytes per second that the agent sends at most; 0 means no limit.
-    #[serde(default, deserialize_with = "units::bytes")]
+    #[serde(default, deserialize_with = "units::rate")]
     pub upload_rate: u64,
     /// Bytes per second that the agent receives at most; 0 means no limit.
-    #[serde(default, deserialize_with = "units::bytes")]
+    #[serde(default, deserialize_with = "units::rate")]
     pub download_rate: u64,
     /// Bytes that the agent sends and receives in a calendar month at most; 0 means no limit.
     #[serde(default, deserialize_with = "units::bytes")]

@@ -43,6 +43,7 @@ mod scrub;
 mod sending;
 mod show;
 mod sync;
+mod traffic;
 mod urgent_scrub;
 mod workers;
 

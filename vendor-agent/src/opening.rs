@@ -25,6 +25,7 @@ pub(crate) fn check_config(config: &Config, has_devices: bool) -> Result<(), Age
             reason: "must not be empty".to_owned(),
         });
     }
+    crate::traffic::check_limits(config)?;
     if has_devices {
         return Ok(());
     }

@@ -12,7 +12,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
-use ullage_model::units::{parse_bytes, parse_seconds};
+use ullage_model::units::{parse_bytes, parse_rate, parse_seconds};
 use ullage_transport::network::TokioNetwork;
 use ullage_vendor_agent::{AgentError, Config, DeviceConfig, KeepFree, Randomness, RunEnvironment};
 
@@ -67,6 +67,15 @@ pub struct Options {
     /// Price, in millionths of a unit of money per GiB and month.
     #[arg(long, value_name = "PRICE", env = "ULLAGE_PRICE")]
     price: Option<u64>,
+    /// Limit on the rate at which the agent sends data, such as 5Mbit/s or 2MiB/s [default: no limit].
+    #[arg(long, value_name = "RATE", value_parser = parse_rate, env = "ULLAGE_UPLOAD_RATE")]
+    upload_rate: Option<u64>,
+    /// Limit on the rate at which the agent receives data, such as 50Mbit/s [default: no limit].
+    #[arg(long, value_name = "RATE", value_parser = parse_rate, env = "ULLAGE_DOWNLOAD_RATE")]
+    download_rate: Option<u64>,
+    /// Limit on the bytes sent and received in a calendar month (UTC), such as 500GB [default: no limit].
+    #[arg(long, value_name = "SIZE", value_parser = parse_bytes, env = "ULLAGE_MONTHLY_TRAFFIC")]
+    monthly_traffic: Option<u64>,
     /// A device: PATH[,capacity=SIZE][,keep_free=SIZE|PERCENT][,class=NAME]. May be given several times (in the
     /// environment: separated by ;) and then replaces all devices of the file. By default a device may use its whole
     /// file system except 5% (at most 10GiB), and its class is ssd.

@@ -187,7 +187,7 @@ pub fn seconds<'de, D: Deserializer<'de>, T: Amount>(deserializer: D) -> Result<
     deserialize(deserializer, expected, parse_seconds)
 }
 
-fn deserialize<'de, D: Deserializer<'de>, T: Amount>(
+pub(super) fn deserialize<'de, D: Deserializer<'de>, T: Amount>(
     deserializer: D,
     expected: &'static str,
     parse: fn(&str) -> Result<u64, String>,

@@ -1,0 +1,117 @@
+//! The speed of a network line as people write it. Providers quote bits per second and programs show bytes per second, so
+//! a spelling that could mean either is rejected instead of being wrong by a factor of eight.
+
+use super::written::{Amount, deserialize, parse_bytes};
+use serde::Deserializer;
+
+/// Reads a rate and returns bytes per second: `5Mbit`, `5 Mbit/s`, `500kbps`, `2MiB/s`, `2MB/s`, or a plain number of bytes
+/// per second. Prefixes are powers of 1000 unless they have an `i`.
+///
+/// # Errors
+/// The text is not a rate, or does not say whether it means bits or bytes.
+pub fn parse_rate(text: &str) -> Result<u64, String> {
+    let text = text.trim();
+    let invalid = || format!("{text:?} is not a rate. Write it like 5Mbit/s, 500kbps or 2MiB/s");
+    let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
+    let lower = unit.to_ascii_lowercase();
+    let endings = ["/sec", "/s", "ps"];
+    let per_second = endings.iter().find_map(|ending| lower.strip_suffix(ending));
+    let name = per_second.unwrap_or(&lower).trim_end();
+    let prefix_length = match name.as_bytes() {
+        [b'k' | b'm' | b'g' | b't', b'i', ..] => 2,
+        [b'k' | b'm' | b'g' | b't', ..] => 1,
+        _ => 0,
+    };
+    let (prefix, base) = name.split_at(prefix_length);
+    let is_bits = match base {
+        "bit" | "bits" => true,
+        "byte" | "bytes" => false,
+        "" if unit.is_empty() => false,
+        "b" if prefix_length == 2 => false,
+        "b" if unit.contains('B') && !unit.ends_with("PS") => false,
+        "b" if lower.ends_with("ps") || (per_second.is_some() && unit.starts_with(char::is_uppercase)) => {
+            true
+        }
+        "b" | "" => {
+            return Err(format!(
+                "{text:?} may mean bits or bytes per second. Write Mbit/s for megabits, or MB/s for megabytes"
+            ));
+        }
+        _ => return Err(invalid()),
+    };
+    let amount = parse_bytes(&format!("{number}{prefix}b")).map_err(|_| invalid())?;
+    // Rounding up keeps a tiny rate from becoming 0, which means no limit.
+    Ok(if is_bits { amount.div_ceil(8) } else { amount })
+}
+
+/// For `deserialize_with`: bytes per second, or a text as [`parse_rate`] reads it.
+///
+/// # Errors
+/// As [`parse_rate`].
+pub fn rate<'de, D: Deserializer<'de>, T: Amount>(deserializer: D) -> Result<T, D::Error> {
+    let expected = "a number of bytes per second, or a text like \"5Mbit/s\"";
+    deserialize(deserializer, expected, parse_rate)
+}
+
+/// Formats bytes per second as the speed of a line: `5 Mbit/s`, `16.8 Mbit/s`.
+#[must_use]
+pub fn rate_in_words(bytes_per_second: u64) -> String {
+    let bits = u128::from(bytes_per_second) * 8;
+    let (unit, name) = match bits {
+        1_000_000_000.. => (1_000_000_000, "Gbit/s"),
+        1_000_000.. => (1_000_000, "Mbit/s"),
+        _ => (1000, "kbit/s"),
+    };
+    let tenths = (bits * 10 + unit / 2) / unit;
+    match tenths % 10 {
+        0 => format!("{} {name}", tenths / 10),
+        tenth => format!("{}.{tenth} {name}", tenths / 10),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{parse_rate, rate_in_words};
+
+    #[test]
+    fn reads_bits_and_bytes_per_second() {
+        for (text, bytes) in [
+            ("5Mbit", 625_000),
+            ("5 Mbit/s", 625_000),
+            ("5 MBit/s", 625_000),
+            ("5mbps", 625_000),
+            ("5 Mbps", 625_000),
+            ("5MBPS", 625_000),
+            ("5Mb/s", 625_000),
+            ("500kbps", 62_500),
+            ("1.5 Gbit/sec", 187_500_000),
+            ("2MiB/s", 2 << 20),
+            ("2MiB", 2 << 20),
+            ("2 MB/s", 2_000_000),
+            ("2MBps", 2_000_000),
+            ("100 kB/s", 100_000),
+            ("65536", 65_536),
+            ("1bit", 1),
+            ("0", 0),
+        ] {
+            assert_eq!(parse_rate(text), Ok(bytes), "{text}");
+        }
+    }
+
+    #[test]
+    fn rejects_ambiguous_and_malformed_rates() {
+        for text in ["5M", "5m/s", "5Mb", "5mb", "5mb/s"] {
+            assert!(parse_rate(text).unwrap_err().contains("bits or bytes"), "{text}");
+        }
+        for text in ["", "fast", "Mbit", "5Mbit/h", "-5Mbit", "1,5Mbit", "5 ä", "5Mä"] {
+            assert!(parse_rate(text).unwrap_err().contains("not a rate"), "{text}");
+        }
+    }
+
+    #[test]
+    fn shows_rates_in_bits_per_second() {
+        assert_eq!(rate_in_words(625_000), "5 Mbit/s");
+        assert_eq!(rate_in_words(2 << 20), "16.8 Mbit/s");
+        assert_eq!(rate_in_words(32_000), "256 kbit/s");
+    }
+}

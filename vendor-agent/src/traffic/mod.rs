@@ -1,0 +1,37 @@
+//! The owner's limits on the agent's network traffic.
+
+use crate::config::Config;
+use crate::error::AgentError;
+use ullage_model::units::rate_in_words;
+
+/// The lowest rate limit, in bytes per second. A chunk of 4 MiB takes more than two minutes at this rate.
+const RATE_MIN: u64 = 32_000;
+/// The lowest monthly limit, in bytes. Heartbeats alone take a few gigabytes in a month.
+const MONTHLY_MIN: u64 = 10_000_000_000;
+
+/// Rejects limits with which the agent could not work.
+pub(crate) fn check_limits(config: &Config) -> Result<(), AgentError> {
+    for (key, rate) in [
+        ("upload_rate", config.upload_rate),
+        ("download_rate", config.download_rate),
+    ] {
+        if (1..RATE_MIN).contains(&rate) {
+            let reason = format!(
+                "{rate} bytes per second is too low; the minimum is {}. Give a unit, as in 5Mbit/s, or 0 for no limit",
+                rate_in_words(RATE_MIN)
+            );
+            return Err(AgentError::Config { key, reason });
+        }
+    }
+    if (1..MONTHLY_MIN).contains(&config.monthly_traffic) {
+        return Err(AgentError::Config {
+            key: "monthly_traffic",
+            reason: format!(
+                "{} bytes is too low; the minimum is 10GB, because heartbeats alone take a few GB in a month. Give a \
+                 unit, as in 500GB, or 0 for no limit",
+                config.monthly_traffic
+            ),
+        });
+    }
+    Ok(())
+}
