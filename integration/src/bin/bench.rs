@@ -1,5 +1,5 @@
-//! The benchmark program: `bench run`, `compare`, `table`, `cluster`, `commits`, `snapshot`, `upkeep`, `disk`, `bound`,
-//! `start`, `disk-ratio`.
+//! The benchmark program: `bench run`, `compare`, `table`, `cluster`, `commits`, `snapshot`, `upkeep`, `lines`, `disk`,
+//! `bound`, `start`, `disk-ratio`.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -8,13 +8,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
 use clap::{Args, Parser, Subcommand};
-use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
+use ullage_integration::cluster::{AgentPlan, Cluster, Placement, Plan};
 use ullage_integration::daemon::showing_logs_of_failures;
 use ullage_integration::load::bound::{self, Bound};
 use ullage_integration::load::commits;
 use ullage_integration::load::compare::Comparison;
 use ullage_integration::load::disk;
 use ullage_integration::load::garage::Garage;
+use ullage_integration::load::lines::report::Outcome;
+use ullage_integration::load::lines::scenario::Scenario;
+use ullage_integration::load::lines::{self, plain_tcp};
 use ullage_integration::load::report::{Report, show_time};
 use ullage_integration::load::run::Prepared;
 use ullage_integration::load::stats::median;
@@ -168,6 +171,9 @@ enum Commands {
         #[arg(long)]
         json: bool,
     },
+    /// Writes and reads through vendors on emulated Internet lines; fails if a goal is missed. Needs root. Measures the
+    /// binary that ULLAGE_BIN names, or the one beside this program.
+    Lines(Lines),
     /// What the disk can do: append and fdatasync at the table's sizes.
     Disk {
         /// A directory on that disk.
@@ -237,6 +243,22 @@ struct Endpoints {
     /// Leave the objects.
     #[arg(long)]
     keep: bool,
+}
+
+#[derive(Args)]
+struct Lines {
+    /// Run only these: 100-20, 100-10, 50-5, 20-2, 10-1 (Mbit/s to and from each vendor), unequal, nat, gigabit.
+    #[arg(long, value_delimiter = ',')]
+    scenarios: Vec<String>,
+    /// Rounds of each scenario, each on a new cluster.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    rounds: u32,
+    /// The size of each object [default: 8MiB; 1GiB for gigabit].
+    #[arg(long, value_parser = parse_bytes)]
+    size: Option<u64>,
+    /// Measure the scenarios' lines with one plain TCP connection instead of Ullage.
+    #[arg(long)]
+    plain_tcp: bool,
 }
 
 #[derive(Args)]
@@ -323,8 +345,9 @@ impl Load {
 
 fn main() -> anyhow::Result<()> {
     let command = Cli::parse().command;
+    // Slow lines, not this program, limit the results of `lines`.
     ensure!(
-        option_env!("ULLAGE_BUILT_FOR_TESTS").is_none(),
+        option_env!("ULLAGE_BUILT_FOR_TESTS").is_none() || matches!(command, Commands::Lines(_)),
         "this program was built for tests, without optimisation, and would measure itself: run `make bench`"
     );
     showing_logs_of_failures(|| run(command))
@@ -441,6 +464,7 @@ fn run(command: Commands) -> anyhow::Result<()> {
             }
             Ok(())
         }
+        Commands::Lines(options) => runtime(2)?.block_on(measure_lines(&options)),
         Commands::Disk { directory, output } => {
             let output = Output {
                 disk_directory: Some(directory),
@@ -557,6 +581,47 @@ fn measure_commits(options: &commits::Options, threads: usize, json: bool) -> an
     match json {
         true => println!("{}", serde_json::to_string_pretty(&report).context("write JSON")?),
         false => println!("{}", report.table()),
+    }
+    Ok(())
+}
+
+async fn measure_lines(options: &Lines) -> anyhow::Result<()> {
+    let scenarios = Scenario::select(&options.scenarios)?;
+    if let Some(reason) = Placement::Namespaces.unavailable() {
+        bail!("cannot emulate lines: {reason}");
+    }
+    if options.plain_tcp {
+        println!("{}", plain_tcp::TABLE_HEADING);
+        let mut measured = Vec::new();
+        for line in scenarios.iter().flat_map(Scenario::distinct_lines) {
+            if !measured.contains(&line) {
+                println!("{}", plain_tcp::table_row(line).await?);
+                measured.push(line);
+            }
+        }
+        return Ok(());
+    }
+    println!("{}", lines::report::TABLE_HEADING);
+    let (mut missed, mut requests_failed) = (Vec::new(), false);
+    for mut scenario in scenarios {
+        scenario.object_bytes = options.size.unwrap_or(scenario.object_bytes);
+        let mut rounds = Vec::new();
+        for _ in 0..options.rounds {
+            rounds.push(lines::measure(&scenario).await.context(scenario.name)?);
+        }
+        let outcome = Outcome { scenario, rounds };
+        println!("{}", outcome.table_row());
+        requests_failed |= outcome.failures() != (0, 0);
+        if !outcome.missed_goals().is_empty() {
+            missed.push(outcome.scenario.name);
+        }
+    }
+    let complaint = format!("goals were missed in {}", missed.join(", "));
+    // An error also prints the services' logs, which help only if a request failed.
+    ensure!(!requests_failed, complaint);
+    if !missed.is_empty() {
+        eprintln!("{complaint}");
+        std::process::exit(1);
     }
     Ok(())
 }

@@ -319,7 +319,7 @@ impl Network {
         self.up(&router, address, false)?;
         let nat = if nat {
             let public = self.unused_address()?;
-            Some(Arc::new(Nat::install(&router, public, self.address(OWN_HOST))?))
+            Some(Arc::new(Nat::install(&router, public, self.own_address())?))
         } else {
             None
         };
@@ -340,6 +340,12 @@ impl Network {
         ensure!(self.hosts < FIRST_ROUTER - 1, "a test network has 200 hosts");
         self.hosts += 1;
         Ok(self.address(self.hosts))
+    }
+
+    /// The address at which hosts reach the test process.
+    #[must_use]
+    pub fn own_address(&self) -> Ipv4Addr {
+        self.address(OWN_HOST)
     }
 
     fn address(&self, host: u8) -> Ipv4Addr {

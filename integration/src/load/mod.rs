@@ -11,6 +11,7 @@ pub mod compare;
 pub mod disk;
 pub mod garage;
 pub mod lane;
+pub mod lines;
 pub mod report;
 pub mod run;
 pub mod stats;
