@@ -258,7 +258,7 @@ pub fn connect(
             Arc::clone(&environment.random),
         )),
         agents: NetworkAgents::new(
-            client,
+            client.for_slow_links(),
             Arc::clone(&environment.network),
             Arc::clone(&environment.clock),
             Arc::clone(&environment.random),

@@ -1,9 +1,11 @@
 //! Bodies without empty frames: a peer that receives too many of them on a connection takes it for an attack and
 //! closes it.
 
+use crate::activity::Activity;
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 /// `body`'s next frame that carries something.
@@ -22,10 +24,22 @@ where
     }
 }
 
-/// A response's body.
-pub(crate) struct NotEmpty(pub(crate) axum::body::Body);
+/// A response's body, in frames of the size that suits its connection.
+pub(crate) struct ResponseBody {
+    body: axum::body::Body,
+    /// What is left of the last frame of `body`.
+    rest: Bytes,
+    activity: Arc<Activity>,
+}
 
-impl Body for NotEmpty {
+impl ResponseBody {
+    pub(crate) fn new(body: axum::body::Body, activity: Arc<Activity>) -> Self {
+        let rest = Bytes::new();
+        Self { body, rest, activity }
+    }
+}
+
+impl Body for ResponseBody {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -33,14 +47,30 @@ impl Body for NotEmpty {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        poll_not_empty(Pin::new(&mut self.0), cx)
+        if self.rest.is_empty() {
+            match ready!(poll_not_empty(Pin::new(&mut self.body), cx)) {
+                Some(Ok(frame)) => match frame.into_data() {
+                    Ok(data) => self.rest = data,
+                    Err(trailers) => return Poll::Ready(Some(Ok(trailers))),
+                },
+                ended => return Poll::Ready(ended),
+            }
+        }
+        let bytes = self.rest.len().min(self.activity.frame_bytes());
+        Poll::Ready(Some(Ok(Frame::data(self.rest.split_to(bytes)))))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.0.is_end_stream()
+        self.rest.is_empty() && self.body.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.0.size_hint()
+        let (body, rest) = (self.body.size_hint(), self.rest.len() as u64);
+        let mut hint = SizeHint::new();
+        hint.set_lower(body.lower().saturating_add(rest));
+        if let Some(upper) = body.upper() {
+            hint.set_upper(upper.saturating_add(rest));
+        }
+        hint
     }
 }

@@ -2,6 +2,7 @@
 
 mod body;
 mod bound;
+mod links;
 mod pool;
 mod primed;
 #[cfg(test)]
@@ -20,9 +21,9 @@ use http::header::CONTENT_LENGTH;
 use http::{HeaderMap, Method, Request, Response, StatusCode, Uri, Version};
 use http_body::Body;
 use http_body_util::{BodyExt, Full, Limited};
-use pool::{Pool, refused_untouched};
+use pool::{Hold, Pool, refused_untouched};
 use std::convert::Infallible;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -108,19 +109,19 @@ impl<E> CallError<E> {
     }
 }
 
-/// Bounds of a client.
+/// Bounds of a client. Times and sizes are those for a local network; [`crate::link`] scales them for other links.
 #[derive(Clone, Copy, Debug)]
 pub struct ClientLimits {
     /// How long connecting, handshakes included, may take.
     pub connect: Duration,
     /// A connection idle for so long is closed.
     pub idle: Duration,
-    /// Silence on a connection with calls under way, after which a ping is sent; no answer to it within as
-    /// much again means that the connection is dead.
+    /// The interval of pings on a connection with calls under way. The connection is dead when a ping has been
+    /// unanswered for this long, and the peer has shown no sign of life for twice as long.
     pub keep_alive: Duration,
     /// Longest answer of a unary call, in bytes.
     pub answer_bytes: usize,
-    /// Most connections per target. The second is made when the first is busy.
+    /// Most connections per target, unless the link needs more to be filled. The second is made when the first is busy.
     pub connections_per_target: usize,
     /// Most streams of a connection at a time; more calls wait. At most `ServerLimits::streams`.
     pub streams_per_connection: u32,
@@ -149,6 +150,7 @@ pub type StreamBody = http_body_util::combinators::UnsyncBoxBody<Bytes, std::io:
 #[derive(Clone, Debug)]
 pub struct Client {
     pool: Arc<Pool>,
+    extends_deadlines: bool,
 }
 
 /// How often a call that was surely not done is tried on another connection before its caller hears of it.
@@ -162,7 +164,22 @@ impl Client {
     pub fn new(network: Arc<dyn Network>, credentials: Credentials, limits: ClientLimits) -> Self {
         Self {
             pool: Pool::new(network, credentials, limits),
+            extends_deadlines: false,
         }
+    }
+
+    /// A client on the same connections that extends the deadline of each call by what the link to its target needs
+    /// ([`crate::link`]). Deadlines on a local network stay as they are.
+    #[must_use]
+    pub fn for_slow_links(mut self) -> Self {
+        self.extends_deadlines = true;
+        self
+    }
+
+    /// What should be added to a timeout for `target` because of the link to it; zero on a local network.
+    #[must_use]
+    pub fn allowance(&self, target: &Target) -> Duration {
+        self.pool.links.of(target).allowance()
     }
 
     /// One message there, one back, within `deadline` (connecting included). The counterpart of
@@ -256,12 +273,35 @@ impl Client {
     ) -> Result<Bytes, CallError<Bytes>> {
         // Whether the other end may have got it.
         let handed_over = AtomicBool::new(false);
-        let exchange = self.exchange(target, path, &headers, &request, &handed_over);
-        match tokio::time::timeout(deadline, exchange).await {
-            Ok(answered) => answered,
-            Err(_) => {
-                let reason = format!("no answer to {path} within {deadline:?}");
-                Err(failure(target, handed_over.load(Relaxed), reason))
+        let exchange = pin!(self.exchange(target, path, &headers, &request, &handed_over));
+        let answered = self.within(target, request.len(), deadline, exchange).await;
+        answered.unwrap_or_else(|waited| {
+            let reason = format!("no answer to {path} within {waited:?}");
+            Err(failure(target, handed_over.load(Relaxed), reason))
+        })
+    }
+
+    /// Runs the call of a request of `bytes` until its deadline. The error is the time that it was given.
+    async fn within<F: Future>(
+        &self,
+        target: &Target,
+        bytes: usize,
+        deadline: Duration,
+        mut call: Pin<&mut F>,
+    ) -> Result<F::Output, Duration> {
+        let mut given = Duration::ZERO;
+        let mut needed = deadline;
+        // The link is looked up only when the deadline has passed, and may have become slower by the next one.
+        loop {
+            if let Ok(output) = tokio::time::timeout(needed - given, call.as_mut()).await {
+                return Ok(output);
+            }
+            given = needed;
+            if self.extends_deadlines {
+                needed = deadline.saturating_add(self.pool.links.of(target).allowance_for(bytes));
+            }
+            if needed <= given {
+                return Err(given);
             }
         }
     }
@@ -285,7 +325,7 @@ impl Client {
             let error = match hold.open(head, !request.is_empty()).await {
                 Ok((response, stream)) => {
                     handed_over.store(true, Relaxed);
-                    match answered(response, stream, request.clone()).await {
+                    match answered(response, stream, request.clone(), &hold).await {
                         Ok(response) => break (response, hold),
                         Err(error) if refused_untouched(&error) => error,
                         Err(error) => return Err(failure(target, true, error.to_string())),
@@ -348,7 +388,7 @@ impl Client {
         };
         let (alive, dropped) = oneshot::channel();
         if !body.is_end_stream() {
-            body::send_while(body, stream, dropped);
+            body::send_while(body, stream, hold.activity(), dropped);
         }
         match response.await {
             Ok(response) => {
@@ -365,16 +405,17 @@ async fn answered(
     response: ResponseFuture,
     mut stream: SendStream<Bytes>,
     body: Bytes,
+    hold: &Hold,
 ) -> Result<Response<RecvStream>, h2::Error> {
     if body.is_empty() {
         return response.await;
     }
     let body = Full::new(body).map_err(|never| match never {}).boxed_unsync();
-    let mut response = pin!(response);
+    let (mut response, activity) = (pin!(response), hold.activity());
     tokio::select! {
         biased;
         response = response.as_mut() => return response,
-        () = body::send(body, &mut stream) => {}
+        () = body::send(body, &mut stream, &activity) => {}
     }
     response.await
 }

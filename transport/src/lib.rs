@@ -2,17 +2,20 @@
 //! from the cluster's own authority, and typed calls over HTTP/2. No service's words live here: routes and
 //! messages belong to the services and to `ullage_model::wire`.
 
+mod activity;
 pub mod api;
 pub mod authority;
 mod body;
 pub mod client;
 pub mod credentials;
+mod drain_rate;
 pub mod expiry;
 pub mod frame;
 mod handshakes;
 pub mod health;
 pub mod identity;
 pub mod join_key;
+pub mod link;
 pub mod metad_nodes;
 pub mod network;
 pub mod public_tls;
@@ -20,4 +23,5 @@ mod read_ahead;
 pub mod secret_file;
 pub mod server;
 mod tls;
+mod unbuffered;
 pub mod vendor_names;

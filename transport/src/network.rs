@@ -1,6 +1,7 @@
 //! The network as the services see it, so that a simulator can supply its own.
 
 pub mod bind;
+mod socket;
 
 use futures::future::BoxFuture;
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, setsockopt, sockopt};
@@ -78,10 +79,7 @@ impl Network for TokioNetwork {
             let mut failure = nowhere(address);
             for at in lookup_host(address).await? {
                 match TcpStream::connect(at).await {
-                    Ok(stream) => {
-                        stream.set_nodelay(true)?;
-                        return Ok(Box::new(stream) as BoxStream);
-                    }
+                    Ok(stream) => return socket::configured(stream, at),
                     Err(error) => failure = error,
                 }
             }
@@ -139,8 +137,7 @@ impl Listener for TokioListener {
     fn accept(&mut self) -> BoxFuture<'_, io::Result<(BoxStream, SocketAddr)>> {
         Box::pin(async move {
             let (stream, from) = self.0.accept().await?;
-            stream.set_nodelay(true)?;
-            Ok((Box::new(stream) as BoxStream, from))
+            Ok((socket::configured(stream, from)?, from))
         })
     }
 

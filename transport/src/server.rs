@@ -1,13 +1,16 @@
 //! Takes mutually authenticated connections and serves a router on them.
 
-use crate::body::NotEmpty;
+use crate::activity::{Activity, Observed};
+use crate::body::ResponseBody;
 use crate::credentials::Credentials;
 use crate::handshakes::Handshakes;
 use crate::identity::Peer;
 use crate::join_key::Binding;
+use crate::link::Link;
 use crate::network::{BoxStream, Listener};
 use crate::read_ahead::ReadAhead;
 use crate::tls;
+use crate::unbuffered::Unbuffered;
 use futures::TryFutureExt;
 use http::Request;
 use hyper::body::Incoming;
@@ -36,6 +39,10 @@ const ANONYMOUS_LIFE: Duration = Duration::from_secs(60);
 const ANONYMOUS_STREAMS: u32 = 8;
 /// Bytes that a stream of such a connection may have on the way unread.
 const ANONYMOUS_WINDOW_BYTES: u32 = 64 * 1024;
+/// A client that has begun its handshake may take this many times as long: its round trip is not known yet.
+const BEGUN_HANDSHAKE_FACTOR: u32 = 3;
+/// hyper would close a connection whose ping is late even while data flows, so [`Activity::dead`] decides instead.
+const PING_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// How long to wait after the operating system refused to accept a connection.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -51,7 +58,7 @@ pub(crate) fn connection_window(streams: u32, stream_window_bytes: u32) -> u32 {
     streams.saturating_mul(stream_window_bytes).min(WINDOW_BYTES_MAX)
 }
 
-/// Bounds of a server.
+/// Bounds of a server. Times and sizes are those for a local network; [`crate::link`] scales them for other links.
 #[derive(Clone, Copy, Debug)]
 pub struct ServerLimits {
     /// Connections at a time whose handshake is over; further ones are closed.
@@ -67,9 +74,9 @@ pub struct ServerLimits {
     /// Bytes a stream may have on the way unread. A connection may have as many for each of its streams: were
     /// it less, streams that nobody reads just now would hold up the others, and chains of them each other.
     pub stream_window_bytes: u32,
-    /// How long a handshake may take.
+    /// How long a client may take to begin its handshake.
     pub handshake: Duration,
-    /// Silence on a connection, after which a ping is sent; no answer to it within as much again means that
+    /// Silence on a connection, after which a ping is sent; no sign of life within as much again means that
     /// the other end is gone.
     pub keep_alive: Duration,
     /// How long requests under way have to end after the stop.
@@ -170,17 +177,19 @@ impl Server {
             return;
         };
         let under_way = self.handshakes.begin();
-        let handshake = TlsAcceptor::from(config).accept(ReadAhead::new(stream));
+        let activity = Activity::new(Arc::default());
+        let stream = ReadAhead::new(Observed::new(stream, activity.clone()));
         let stream = tokio::select! {
             () = self.stop.cancelled() => return,
             () = under_way.gives_way() => return tracing::debug!(%from, "too many handshakes at a time"),
-            shaken = timeout(self.limits.handshake, handshake) => match shaken {
-                Ok(Ok(mut stream)) => {
+            () = self.handshake_timeout(&activity) => return tracing::debug!(%from, "a handshake took too long"),
+            shaken = TlsAcceptor::from(config).accept(stream) => match shaken {
+                Ok(mut stream) => {
+                    activity.handshake_done();
                     stream.get_mut().1.set_buffer_limit(Some(tls::SEALED_BYTES));
                     stream
                 }
-                Ok(Err(error)) => return tracing::debug!(%from, %error, "a handshake failed"),
-                Err(_) => return tracing::debug!(%from, "a handshake took too long"),
+                Err(error) => return tracing::debug!(%from, %error, "a handshake failed"),
             },
         };
         drop(under_way);
@@ -207,15 +216,19 @@ impl Server {
                 Err(error) => return tracing::warn!(%from, %error, "refused a connection"),
             },
         };
-        let router = self.router.clone();
+        let (router, observed) = (self.router.clone(), activity.clone());
         let service = service_fn(move |mut request: Request<Incoming>| {
             request.extensions_mut().insert(peer);
             if let Some(binding) = binding {
                 request.extensions_mut().insert(binding);
             }
-            router.call(request).map_ok(|response| response.map(NotEmpty))
+            let activity = observed.clone();
+            router
+                .call(request)
+                .map_ok(|response| response.map(|body| ResponseBody::new(body, activity)))
         });
-        let connection = self.http(peer).serve_connection(TokioIo::new(stream), service);
+        let stream = TokioIo::new(Unbuffered::new(stream, activity.clone()));
+        let connection = self.http(peer, &activity.link).serve_connection(stream, service);
         let mut connection = std::pin::pin!(connection);
         let over = async {
             match peer {
@@ -227,6 +240,7 @@ impl Server {
             served = connection.as_mut() => Some(served),
             () = self.stop.cancelled() => None,
             () = over => None,
+            () = activity.dead(self.limits.keep_alive) => return tracing::debug!(%from, %peer, "a connection is dead"),
         };
         let served = match served {
             Some(served) => served,
@@ -243,9 +257,20 @@ impl Server {
         }
     }
 
-    fn http(&self, peer: Peer) -> http2::Builder<TokioExecutor> {
+    /// Returns when the handshake of a connection that was just opened has taken too long.
+    async fn handshake_timeout(&self, activity: &Activity) {
+        sleep(self.limits.handshake).await;
+        if activity.has_received() {
+            sleep(self.limits.handshake * (BEGUN_HANDSHAKE_FACTOR - 1)).await;
+        }
+    }
+
+    fn http(&self, peer: Peer, link: &Link) -> http2::Builder<TokioExecutor> {
         let (streams, window_bytes) = match peer {
-            Peer::Known(_) => (self.limits.streams, self.limits.stream_window_bytes),
+            Peer::Known(_) => (
+                self.limits.streams,
+                link.stream_window(self.limits.stream_window_bytes),
+            ),
             Peer::Anonymous => (ANONYMOUS_STREAMS, ANONYMOUS_WINDOW_BYTES),
         };
         let mut builder = http2::Builder::new(TokioExecutor::new());
@@ -259,7 +284,7 @@ impl Server {
             .max_send_buf_size(SEND_BUFFER_BYTES)
             .max_header_list_size(HEADER_BYTES)
             .keep_alive_interval(self.limits.keep_alive)
-            .keep_alive_timeout(self.limits.keep_alive);
+            .keep_alive_timeout(PING_TIMEOUT);
         if let Peer::Known(_) = peer {
             // Services cancel calls all the time (hedged reads): what protects from strangers who do so would
             // break good connections.

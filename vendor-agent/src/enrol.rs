@@ -143,7 +143,7 @@ impl Entry {
     ) -> Result<Enroller, AgentError> {
         // Never with a certificate: an expired one would not get as far as the route.
         let anonymous = Credentials::anonymous(self.authority)?.with_wall_clock(Arc::clone(wall));
-        let client = Client::new(network, anonymous, ClientLimits::default());
+        let client = Client::new(network, anonymous, ClientLimits::default()).for_slow_links();
         Ok(Enroller {
             name: config.name.clone(),
             characteristics: config.characteristics(),

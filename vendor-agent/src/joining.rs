@@ -71,7 +71,7 @@ impl KeyHolder {
         };
         Ok(Some(Self {
             key,
-            client: Client::new(network, credentials, limits),
+            client: Client::new(network, credentials, limits).for_slow_links(),
             metad: config.metad.clone(),
         }))
     }

@@ -3,7 +3,7 @@
 
 use super::StreamBody;
 use super::pool::Hold;
-use crate::server::FRAME_BYTES;
+use crate::activity::Activity;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::poll_fn;
@@ -13,14 +13,12 @@ use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt;
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::sync::oneshot;
 
-/// Bytes of a request's body that are asked room for at a time: a frame's.
-const PART_BYTES: usize = FRAME_BYTES as usize;
-
 /// Sends `body` to its end, or as far as the peer wants it. An error in it resets the stream.
-pub(super) async fn send(mut body: StreamBody, stream: &mut SendStream<Bytes>) {
+pub(super) async fn send(mut body: StreamBody, stream: &mut SendStream<Bytes>, activity: &Activity) {
     loop {
         let frame = tokio::select! {
             biased;
@@ -43,23 +41,28 @@ pub(super) async fn send(mut body: StreamBody, stream: &mut SendStream<Bytes>) {
             Some(Ok(Err(_))) => continue,
         };
         let ends = body.is_end_stream();
-        if send_part(data, ends, stream).await.is_none() || ends {
+        if send_part(data, ends, stream, activity).await.is_none() || ends {
             return;
         }
     }
 }
 
 /// Sends `data` as the peer takes it; `None` if the stream is closed.
-async fn send_part(mut data: Bytes, ends: bool, stream: &mut SendStream<Bytes>) -> Option<()> {
+async fn send_part(
+    mut data: Bytes,
+    ends: bool,
+    stream: &mut SendStream<Bytes>,
+    activity: &Activity,
+) -> Option<()> {
     if data.is_empty() && ends {
         return stream.send_data(data, true).ok();
     }
     while !data.is_empty() {
-        stream.reserve_capacity(data.len().min(PART_BYTES));
+        stream.reserve_capacity(data.len().min(activity.frame_bytes()));
         while stream.capacity() == 0 {
             poll_fn(|cx| stream.poll_capacity(cx)).await?.ok()?;
         }
-        let part = data.split_to(data.len().min(stream.capacity()));
+        let part = data.split_to(data.len().min(stream.capacity()).min(activity.frame_bytes()));
         stream.send_data(part, ends && data.is_empty()).ok()?;
     }
     Some(())
@@ -67,11 +70,16 @@ async fn send_part(mut data: Bytes, ends: bool, stream: &mut SendStream<Bytes>) 
 
 /// [`send`] in a task of its own, until whoever holds the other half of `alive` drops it: then the stream is
 /// reset, unless it has ended both ways.
-pub(super) fn send_while(body: StreamBody, mut stream: SendStream<Bytes>, alive: oneshot::Receiver<()>) {
+pub(super) fn send_while(
+    body: StreamBody,
+    mut stream: SendStream<Bytes>,
+    activity: Arc<Activity>,
+    alive: oneshot::Receiver<()>,
+) {
     let is_whole = body.size_hint().exact().is_some();
     let mut sending = Box::pin(async move {
         let dropped = tokio::select! {
-            () = send(body, &mut stream) => return,
+            () = send(body, &mut stream, &activity) => return,
             dropped = alive => dropped,
         };
         debug_assert!(dropped.is_err(), "nothing is ever sent");

@@ -28,9 +28,9 @@ impl Client {
         Resp: Versioned,
         E: Versioned,
     {
-        let exchange = self.exchange_bound(target, path, request);
-        let late = |_| failure(target, true, format!("no answer to {path} within {deadline:?}"));
-        let (status, bytes, binding) = tokio::time::timeout(deadline, exchange).await.map_err(late)??;
+        let exchange = std::pin::pin!(self.exchange_bound(target, path, request));
+        let late = |waited: Duration| failure(target, true, format!("no answer to {path} within {waited:?}"));
+        let (status, bytes, binding) = self.within(target, 0, deadline, exchange).await.map_err(late)??;
         let unreadable = |error: codec::DecodeError| failure(target, true, error.to_string());
         match status {
             StatusCode::OK => Ok((codec::decode(&bytes).map_err(unreadable)?, binding)),
@@ -52,7 +52,7 @@ impl Client {
         head.headers_mut().insert(CONTENT_LENGTH, request.len().into());
         let opened = hold.open(head, true).await;
         let (response, stream) = opened.map_err(|error| failure(target, false, error.to_string()))?;
-        let response = answered(response, stream, request).await;
+        let response = answered(response, stream, request, &hold).await;
         let response =
             response.map_err(|error| failure(target, !refused_untouched(&error), error.to_string()))?;
         let status = response.status();

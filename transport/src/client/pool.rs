@@ -1,16 +1,20 @@
 //! Connections by target: made when wanted, one attempt at a time, shared, closed when idle, forgotten when
 //! broken.
 
-use super::primed::{LastHeard, Primed};
+use super::links::Links;
+use super::primed::Primed;
 use super::watch::{Watch, drive};
 use super::{ClientLimits, Target};
+use crate::activity::{Activity, Observed};
 use crate::credentials::Credentials;
 use crate::identity::Identity;
 use crate::join_key::Binding;
+use crate::link::Link;
 use crate::network::{BoxStream, Network};
 use crate::read_ahead::ReadAhead;
 use crate::server::{FRAME_BYTES, connection_window};
 use crate::tls;
+use crate::unbuffered::Unbuffered;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
@@ -23,11 +27,14 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsConnector;
 
 /// Streams on every connection to a target from which another connection is worth its handshake.
 const BUSY_STREAMS: u32 = 4;
+/// Connections to a target over a link that one socket cannot fill. With default kernel settings each has up to 4 MiB in
+/// flight, and 1 Gbit/s at 100 ms needs 12 MiB.
+const WIDE_CONNECTIONS: usize = 8;
 /// Age from which a connection takes no more calls, so that no certificate is relied on for much longer than
 /// it is valid.
 const AGE: Duration = Duration::from_secs(12 * 3600);
@@ -47,6 +54,7 @@ pub(super) struct Pool {
     credentials: Credentials,
     pub(super) limits: ClientLimits,
     lines: Mutex<HashMap<Target, Line>>,
+    pub(super) links: Links,
     /// A stream ended somewhere.
     freed: Notify,
 }
@@ -69,6 +77,7 @@ struct Connection {
     usage: Arc<Usage>,
     /// The highest format level that the other end supports, or 0 until its first response.
     level: AtomicU32,
+    activity: Arc<Activity>,
     binding: Binding,
 }
 
@@ -138,6 +147,11 @@ impl Hold {
         self.connection.level.store(level, Relaxed);
     }
 
+    /// What was observed on the connection.
+    pub(super) fn activity(&self) -> Arc<Activity> {
+        self.connection.activity.clone()
+    }
+
     /// What the connection's two ends have in common.
     pub(super) fn binding(&self) -> &Binding {
         &self.connection.binding
@@ -196,6 +210,7 @@ impl Pool {
             credentials,
             limits,
             lines: Mutex::default(),
+            links: Links::default(),
             freed: Notify::new(),
         })
     }
@@ -246,10 +261,14 @@ impl Pool {
         let found = least
             .filter(|_| streams.is_some_and(|streams| streams < self.limits.streams_per_connection))
             .map(|connection| Hold::on(connection, self));
-        let wants_another = streams.is_none_or(|streams| streams >= BUSY_STREAMS);
+        let (busy_streams, most) = match least {
+            Some(least) if streams > Some(0) && least.activity.link.is_wide() => (1, WIDE_CONNECTIONS),
+            _ => (BUSY_STREAMS, 1),
+        };
+        let wants_another = streams.is_none_or(|streams| streams >= busy_streams);
         if wants_another
             && line.connecting.is_none()
-            && line.open.len() < self.limits.connections_per_target.max(1)
+            && line.open.len() < self.limits.connections_per_target.max(most)
         {
             line.connecting = Some(self.start_connecting(target.clone()));
         }
@@ -268,10 +287,7 @@ impl Pool {
         let (done, outcome) = oneshot::channel();
         let pool = self.clone();
         tokio::spawn(async move {
-            let connected = match timeout(pool.limits.connect, pool.connect(&target)).await {
-                Ok(connected) => connected,
-                Err(_) => Err(format!("no connection within {:?}", pool.limits.connect)),
-            };
+            let connected = pool.connect(&target).await;
             let outcome = pool.enter(target, connected);
             // Nobody may be waiting any more.
             let _ = done.send(outcome);
@@ -292,7 +308,7 @@ impl Pool {
                 sender,
                 mut connection,
                 shown,
-                heard,
+                activity,
                 binding,
             }) => {
                 let usage = Usage::new();
@@ -302,11 +318,13 @@ impl Pool {
                     since: Instant::now(),
                     usage: usage.clone(),
                     level: AtomicU32::new(0),
+                    activity: activity.clone(),
                     binding,
                 }));
                 let watch = Watch {
                     usage,
-                    heard,
+                    activity,
+                    last_ping: None,
                     pings: connection.ping_pong(),
                     idle: self.limits.idle,
                     keep_alive: self.limits.keep_alive,
@@ -325,14 +343,32 @@ impl Pool {
     }
 
     async fn connect(&self, target: &Target) -> Result<Connected, String> {
-        let stream = self.network.connect(&target.address).await;
+        let (link, began) = (self.links.of(target), Instant::now());
+        let within = link.connect_timeout(self.limits.connect);
+        let stream = timeout(within, self.network.connect(&target.address)).await;
+        link.record_connect(stream.is_err());
+        let stream = stream.map_err(|_| format!("no connection within {within:?}"))?;
         let stream = stream.map_err(|error| error.to_string())?;
+        let within = link.handshake_timeout(self.limits.connect, began.elapsed());
+        let connected = timeout_at(began + within, self.handshake(target, stream, link)).await;
+        connected.map_err(|_| format!("no connection within {within:?}"))?
+    }
+
+    async fn handshake(
+        &self,
+        target: &Target,
+        stream: BoxStream,
+        link: Arc<Link>,
+    ) -> Result<Connected, String> {
+        let activity = Activity::new(link);
+        let stream = Observed::new(stream, activity.clone());
         let ours = self.credentials.current();
         let name = tls::no_name().map_err(|error| error.to_string())?;
         let stream = TlsConnector::from(ours.client.clone())
             .connect(name, ReadAhead::new(stream))
             .await;
         let mut stream = stream.map_err(|error| tls::handshake_failure(&error))?;
+        activity.handshake_done();
         stream.get_mut().1.set_buffer_limit(Some(tls::SEALED_BYTES));
         let found = tls::peer_identity(stream.get_ref().1.peer_certificates())
             .map_err(|error| error.to_string())?
@@ -343,14 +379,14 @@ impl Pool {
         let binding = Binding::of(stream.get_ref().1).map_err(|error| error.to_string())?;
         // The server checks this side's certificate after TLS has finished here. Its first words tell that it
         // takes the connection: no call is handed over to one that does not.
-        let stream = Primed::first_of(stream).await?;
-        let heard = stream.heard.clone();
+        let stream = Primed::first_of(Unbuffered::new(stream, activity.clone())).await?;
+        let window_bytes = activity.link.stream_window(self.limits.stream_window_bytes);
         let made = Builder::new()
             .enable_push(false)
-            .initial_window_size(self.limits.stream_window_bytes)
+            .initial_window_size(window_bytes)
             .initial_connection_window_size(connection_window(
                 self.limits.streams_per_connection,
-                self.limits.stream_window_bytes,
+                window_bytes,
             ))
             .max_frame_size(FRAME_BYTES)
             .max_send_buffer_size(SEND_BUFFER_BYTES)
@@ -365,7 +401,7 @@ impl Pool {
             sender,
             connection,
             shown: ours.identity,
-            heard,
+            activity,
             binding,
         })
     }
@@ -428,13 +464,13 @@ enum Place {
     Full,
 }
 
-type Wire = Primed<tokio_rustls::client::TlsStream<ReadAhead<BoxStream>>>;
+type Wire = Primed<Unbuffered<tokio_rustls::client::TlsStream<ReadAhead<Observed<BoxStream>>>>>;
 
 /// A connection that was made just now.
 struct Connected {
     sender: SendRequest<Bytes>,
     connection: h2::client::Connection<Wire>,
     shown: Option<Identity>,
-    heard: LastHeard,
+    activity: Arc<Activity>,
     binding: Binding,
 }

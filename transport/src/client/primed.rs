@@ -1,49 +1,18 @@
-//! A connection whose first bytes have been waited for, and which tells when it was last heard of.
+//! A connection whose first bytes have been waited for.
 
 use bytes::{Buf, Bytes};
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::task::{Context, Poll, ready};
-use std::time::Duration;
+use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
-use tokio::time::Instant;
 
 /// Bytes to wait for at most; the server's settings are shorter.
 const FIRST_BYTES: usize = 1024;
-
-/// When a connection was last heard of.
-#[derive(Clone, Debug)]
-pub(super) struct LastHeard {
-    since: Instant,
-    micros: Arc<AtomicU64>,
-}
-
-impl LastHeard {
-    fn now() -> Self {
-        Self {
-            since: Instant::now(),
-            micros: Arc::default(),
-        }
-    }
-
-    fn touch(&self) {
-        let micros = self.since.elapsed().as_micros();
-        self.micros
-            .store(u64::try_from(micros).unwrap_or(u64::MAX), Relaxed);
-    }
-
-    pub(super) fn at(&self) -> Instant {
-        self.since + Duration::from_micros(self.micros.load(Relaxed))
-    }
-}
 
 /// Gives out the bytes that were read beforehand, then the connection's own.
 pub(super) struct Primed<S> {
     first: Bytes,
     stream: S,
-    pub(super) heard: LastHeard,
 }
 
 impl<S: AsyncRead + Unpin> Primed<S> {
@@ -55,7 +24,6 @@ impl<S: AsyncRead + Unpin> Primed<S> {
             Ok(_) => Ok(Self {
                 first: first.into(),
                 stream,
-                heard: LastHeard::now(),
             }),
             Err(error) => Err(format!("it refused the connection: {error}")),
         }
@@ -69,9 +37,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Primed<S> {
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         if self.first.is_empty() {
-            let read = ready!(Pin::new(&mut self.stream).poll_read(cx, into));
-            self.heard.touch();
-            return Poll::Ready(read);
+            return Pin::new(&mut self.stream).poll_read(cx, into);
         }
         let count = self.first.len().min(into.remaining());
         into.put_slice(&self.first[..count]);

@@ -2,7 +2,7 @@
 
 use super::Target;
 use super::pool::{Pool, Usage};
-use super::primed::LastHeard;
+use crate::activity::Activity;
 use bytes::Bytes;
 use futures::future::poll_fn;
 use h2::client::Connection;
@@ -12,13 +12,18 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, sleep_until};
 
+/// An idle connection to a distant peer is kept this many times as long, because a new one costs three round trips.
+const DISTANT_IDLE_FACTOR: u32 = 10;
+
 /// What a connection is watched by.
 pub(super) struct Watch {
     pub(super) usage: Arc<Usage>,
-    pub(super) heard: LastHeard,
+    pub(super) activity: Arc<Activity>,
     pub(super) pings: Option<PingPong>,
     pub(super) idle: Duration,
     pub(super) keep_alive: Duration,
+    /// When the last answered ping was sent, and its round trip.
+    pub(super) last_ping: Option<(Instant, Duration)>,
 }
 
 /// Why a watched connection ends.
@@ -69,18 +74,22 @@ pub(super) async fn drive<T>(
 
 impl Watch {
     async fn verdict(&mut self) -> Verdict {
+        // The first ping measures the link even if no call lasts long enough for one.
+        if self.ping_round().await {
+            return Verdict::Dead;
+        }
         loop {
             if self.usage.streams() == 0 {
-                let idle_at = self.usage.ended_at() + self.idle;
+                let idle_at = self.idle_at();
                 tokio::select! {
                     () = self.usage.begins() => {}
                     () = sleep_until(idle_at) => {
-                        if self.usage.streams() == 0 && self.usage.ended_at() + self.idle <= Instant::now() {
+                        if self.usage.streams() == 0 && self.idle_at() <= Instant::now() {
                             return Verdict::Idle;
                         }
                     }
                 }
-            } else if self.silent_round().await {
+            } else if self.ping_round().await {
                 return Verdict::Dead;
             }
         }
@@ -90,32 +99,50 @@ impl Watch {
         loop {
             if self.usage.streams() == 0 {
                 self.usage.begins().await;
-            } else if self.silent_round().await {
+            } else if self.ping_round().await {
                 return;
             }
         }
     }
 
-    /// Waits for a silence of `keep_alive`, pings, and waits as long again: true if nothing at all was heard.
-    async fn silent_round(&mut self) -> bool {
-        let silent_at = self.heard.at() + self.keep_alive;
-        if silent_at > Instant::now() {
-            sleep_until(silent_at).await;
+    /// When the connection is closed if no call uses it. Servers ping idle connections, so a silent one is not kept warm.
+    fn idle_at(&self) -> Instant {
+        let ended = self.usage.ended_at();
+        if !self.activity.link.is_distant() {
+            return ended + self.idle;
+        }
+        let warm_until = ended + self.idle * DISTANT_IDLE_FACTOR;
+        warm_until.min(self.activity.last_seen().max(ended) + self.idle)
+    }
+
+    /// Waits until a ping is due, or else sends one and measures its round trip. Returns true if the peer is dead.
+    async fn ping_round(&mut self) -> bool {
+        let sent = Instant::now();
+        if let Some((last, _)) = self.last_ping
+            && last + self.keep_alive > sent
+        {
+            sleep_until(last + self.keep_alive).await;
             return false;
         }
         let Some(pings) = &mut self.pings else {
             return std::future::pending().await;
         };
-        let asked = Instant::now();
-        // Fails while the last one is unanswered, which is a question just as well.
-        let _ = pings.send_ping(Ping::opaque());
-        tokio::select! {
-            answered = poll_fn(|cx| pings.poll_pong(cx)) => match answered {
-                Ok(_) => false,
-                // The connection ends by itself.
-                Err(_) => std::future::pending().await,
-            },
-            () = sleep_until(asked + self.keep_alive) => self.heard.at() < asked,
+        let pong = async {
+            pings.send_ping(Ping::opaque())?;
+            poll_fn(|cx| pings.poll_pong(cx)).await
+        };
+        let answered = tokio::select! {
+            biased;
+            answered = pong => answered,
+            () = self.activity.unanswered(self.keep_alive) => return true,
+        };
+        if answered.is_err() {
+            // The connection has failed, and ends by itself.
+            return std::future::pending().await;
         }
+        let (previous, latest) = (self.last_ping.map(|(_, took)| took), sent.elapsed());
+        self.activity.link.record_pings(previous, latest);
+        self.last_ping = Some((sent, latest));
+        false
     }
 }

@@ -32,7 +32,7 @@ impl NetworkMetad {
     pub fn new(client: Client, addresses: Vec<String>, random: u64) -> Self {
         let random = spread(random);
         Self {
-            nodes: MetadNodes::new(client, LANE, addresses, Box::new(random)),
+            nodes: MetadNodes::new(client.for_slow_links(), LANE, addresses, Box::new(random)),
         }
     }
 

@@ -1,0 +1,190 @@
+//! Observes a connection below TLS, where every packet counts, for signs of life and for its speed.
+//!
+//! A ping can wait for a long time behind bulk data, so a connection is alive as long as bytes arrive or blocked writes
+//! make progress. A write that the kernel accepts at once proves nothing. The kernel of a frozen peer acknowledges data
+//! only until its receive buffer is full, which takes milliseconds on a fast network.
+
+use crate::drain_rate::DrainRate;
+use crate::link::{Link, WIDE_BYTES};
+use crate::server::FRAME_BYTES;
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::Instant;
+
+/// The size of a data frame on a slow connection. The receiver sees nothing of a frame until it is complete.
+const SLOW_FRAME_BYTES: usize = 16 * 1024;
+
+/// What was observed on one connection.
+#[derive(Debug)]
+pub(crate) struct Activity {
+    pub(crate) link: Arc<Link>,
+    opened: Instant,
+    /// The last sign of life, in microseconds after `opened`.
+    alive_micros: AtomicU64,
+    is_fast: AtomicBool,
+}
+
+impl Activity {
+    pub(crate) fn new(link: Arc<Link>) -> Arc<Self> {
+        Arc::new(Self {
+            link,
+            opened: Instant::now(),
+            alive_micros: AtomicU64::new(0),
+            is_fast: AtomicBool::new(false),
+        })
+    }
+
+    /// Records that the TLS handshake, which began when the connection was opened, is complete.
+    pub(crate) fn handshake_done(&self) {
+        self.link.record_handshake(self.opened.elapsed());
+    }
+
+    fn touch(&self) {
+        let micros = u64::try_from(self.opened.elapsed().as_micros()).unwrap_or(u64::MAX);
+        self.alive_micros.store(micros.max(1), Relaxed);
+    }
+
+    /// Whether the peer has shown any sign of life.
+    pub(crate) fn has_received(&self) -> bool {
+        self.alive_micros.load(Relaxed) > 0
+    }
+
+    /// When the peer last showed a sign of life.
+    pub(crate) fn last_seen(&self) -> Instant {
+        self.opened + Duration::from_micros(self.alive_micros.load(Relaxed))
+    }
+
+    /// Whether the connection accepts writes quickly ([`DrainRate`]).
+    pub(crate) fn is_fast(&self) -> bool {
+        self.is_fast.load(Relaxed)
+    }
+
+    /// The largest data frame that should be sent now.
+    pub(crate) fn frame_bytes(&self) -> usize {
+        match self.is_fast() {
+            true => FRAME_BYTES as usize,
+            false => SLOW_FRAME_BYTES,
+        }
+    }
+
+    /// Returns when the peer counts as dead, provided that a ping sent just now stays unanswered.
+    pub(crate) async fn unanswered(&self, keep_alive: Duration) {
+        let pinged = Instant::now();
+        loop {
+            let deadline = pinged.max(self.last_seen() + keep_alive) + keep_alive + self.link.allowance();
+            if deadline <= Instant::now() {
+                return;
+            }
+            tokio::time::sleep_until(deadline).await;
+        }
+    }
+
+    /// Returns when the peer counts as dead, on a connection that is pinged after `keep_alive` of silence.
+    pub(crate) async fn dead(&self, keep_alive: Duration) {
+        loop {
+            let seen = self.last_seen();
+            tokio::time::sleep_until(seen + keep_alive).await;
+            if self.last_seen() == seen {
+                // Measured from now: if this process was paused, the ping has only just been sent.
+                tokio::time::sleep(keep_alive + self.link.allowance()).await;
+                if self.last_seen() == seen {
+                    return;
+                }
+            }
+        }
+    }
+}
+
+/// A connection that keeps its [`Activity`] up to date.
+#[derive(Debug)]
+pub(crate) struct Observed<S> {
+    stream: S,
+    activity: Arc<Activity>,
+    rate: DrainRate,
+    /// Bytes in both directions since `counted_since`.
+    counted: u64,
+    counted_since: Instant,
+}
+
+impl<S> Observed<S> {
+    pub(crate) fn new(stream: S, activity: Arc<Activity>) -> Self {
+        Self {
+            stream,
+            activity,
+            rate: DrainRate::default(),
+            counted: 0,
+            counted_since: Instant::now(),
+        }
+    }
+
+    fn count(&mut self, bytes: usize) {
+        self.counted += bytes as u64;
+        if self.counted >= WIDE_BYTES {
+            let now = Instant::now();
+            self.activity.link.record_burst(now - self.counted_since);
+            (self.counted, self.counted_since) = (0, now);
+        }
+    }
+
+    fn observe_write(&mut self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        match written {
+            Poll::Pending => self.rate.blocked(),
+            Poll::Ready(Ok(bytes)) => {
+                if self.rate.wrote(bytes) {
+                    self.activity.touch();
+                }
+                self.activity.is_fast.store(self.rate.is_fast(), Relaxed);
+                self.count(bytes);
+            }
+            Poll::Ready(Err(_)) => {}
+        }
+        written
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for Observed<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = into.filled().len();
+        ready!(Pin::new(&mut self.stream).poll_read(cx, into))?;
+        self.activity.touch();
+        self.count(into.filled().len() - before);
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for Observed<S> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, from: &[u8]) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.stream).poll_write(cx, from);
+        self.observe_write(written)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        from: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.stream).poll_write_vectored(cx, from);
+        self.observe_write(written)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}

@@ -1,0 +1,210 @@
+//! The measured round trip to one peer, and the timeouts and windows that follow from it.
+//!
+//! Every timeout in this crate is chosen for a local network. A [`Link`] adds an *allowance* to it, which is zero on
+//! such a network, so that a frozen peer is still noticed quickly there. The allowance has two parts. One grows with the
+//! lowest round trip seen: a distant peer is probably behind a router whose queue can add seconds at any moment, before a
+//! measurement shows it. The other grows with the current round trip, which includes that queue: TCP needs several round
+//! trips to recover from a lost packet. A peer can delay its responses on purpose, so the sum is capped.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The most that a slow link adds to a timeout.
+pub const ALLOWANCE_MAX: Duration = Duration::from_secs(20);
+/// A peer whose lowest round trip is at most this is on the local network.
+const LOCAL_ROUND_TRIP: Duration = Duration::from_millis(5);
+/// The allowance for queues that are not measured yet, as a multiple of the lowest round trip.
+const QUEUE_FACTOR: u32 = 100;
+/// The limit of that allowance.
+const QUEUE_ALLOWANCE_MAX: Duration = Duration::from_secs(6);
+/// A busy machine delays responses by this much on any network.
+const SCHEDULING_DELAY: Duration = Duration::from_millis(50);
+/// Round trips that TCP may need to deliver a packet that was lost twice.
+const RECOVERY_ROUND_TRIPS: u32 = 4;
+/// Bytes that a connection delivers per round trip even on a congested line.
+const BYTES_PER_ROUND_TRIP_MIN: usize = 8 * 1024;
+/// From this round trip on, the configured stream window limits a stream to less than half of 1 Gbit/s.
+const LONG_ROUND_TRIP: Duration = Duration::from_millis(40);
+/// A connection that carries this much per round trip is approaching the kernel's default limit of 4 MiB per socket.
+pub(crate) const WIDE_BYTES: u64 = 1024 * 1024;
+/// How long a link counts as wide after a connection last carried that much.
+const WIDE_TTL: Duration = Duration::from_secs(60);
+
+/// What is known about the network path to one peer. All connections to the peer share it.
+#[derive(Debug, Default)]
+pub(crate) struct Link(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    /// The round trip with empty queues; `None` before the first measurement.
+    lowest: Option<Duration>,
+    current: Duration,
+    /// The last attempt to connect timed out before the peer responded at all.
+    connect_timed_out: bool,
+    wide_at: Option<Instant>,
+}
+
+impl State {
+    fn is_distant(&self) -> bool {
+        self.lowest.is_some_and(|lowest| lowest > LOCAL_ROUND_TRIP)
+    }
+
+    fn delay(&self) -> Duration {
+        self.current.saturating_sub(SCHEDULING_DELAY)
+    }
+
+    fn allowance(&self) -> Duration {
+        let distance = self.lowest.unwrap_or_default().saturating_sub(LOCAL_ROUND_TRIP);
+        let queue = (distance * QUEUE_FACTOR).min(QUEUE_ALLOWANCE_MAX);
+        (queue + self.delay() * RECOVERY_ROUND_TRIPS).min(ALLOWANCE_MAX)
+    }
+}
+
+impl Link {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records the duration of a TLS handshake. That is one round trip plus computation, so it is only an upper bound.
+    pub(crate) fn record_handshake(&self, elapsed: Duration) {
+        let mut state = self.lock();
+        if state.lowest.is_none() {
+            state.current = elapsed;
+        }
+        state.lowest = Some(state.lowest.map_or(elapsed, |lowest| lowest.min(elapsed)));
+    }
+
+    /// Records the last two pings of one connection. A single slow one is a pause of either process, not a queue.
+    pub(crate) fn record_pings(&self, previous: Option<Duration>, latest: Duration) {
+        let mut state = self.lock();
+        state.lowest = Some(state.lowest.map_or(latest, |lowest| lowest.min(latest)));
+        state.current = latest.min(previous.unwrap_or(state.current));
+    }
+
+    /// Records whether an attempt to connect timed out before the peer responded at all.
+    pub(crate) fn record_connect(&self, timed_out: bool) {
+        self.lock().connect_timed_out = timed_out;
+    }
+
+    /// Records that one connection carried [`WIDE_BYTES`] in `elapsed`.
+    pub(crate) fn record_burst(&self, elapsed: Duration) {
+        let mut state = self.lock();
+        if state.is_distant() && state.lowest.is_some_and(|lowest| elapsed <= lowest) {
+            state.wide_at = Some(Instant::now());
+        }
+    }
+
+    /// Whether the peer is beyond the local network.
+    pub(crate) fn is_distant(&self) -> bool {
+        self.lock().is_distant()
+    }
+
+    /// Whether the bandwidth-delay product is so large that it takes several sockets to fill the link.
+    pub(crate) fn is_wide(&self) -> bool {
+        self.lock().wide_at.is_some_and(|at| at.elapsed() < WIDE_TTL)
+    }
+
+    /// What is added to a timeout for a short message.
+    pub(crate) fn allowance(&self) -> Duration {
+        self.lock().allowance()
+    }
+
+    /// What is added to a timeout for a request of `bytes`.
+    pub(crate) fn allowance_for(&self, bytes: usize) -> Duration {
+        let state = self.lock();
+        let round_trips = u32::try_from(bytes / BYTES_PER_ROUND_TRIP_MIN).unwrap_or(u32::MAX);
+        let transfer = state.delay().saturating_mul(round_trips);
+        state.allowance() + transfer.min(ALLOWANCE_MAX)
+    }
+
+    /// How long to wait for the first response of the peer, given the timeout for a local network. Nothing can be measured
+    /// without a connection, so the wait is longer after a timeout, unless the peer is known to be local.
+    pub(crate) fn connect_timeout(&self, local: Duration) -> Duration {
+        let state = self.lock();
+        let may_be_slow = state.lowest.is_none() || state.is_distant();
+        let factor = if state.connect_timed_out && may_be_slow {
+            3
+        } else {
+            1
+        };
+        local.saturating_mul(factor) + state.allowance()
+    }
+
+    /// How long connecting and all handshakes may take together, when the connection itself took `connected`.
+    pub(crate) fn handshake_timeout(&self, local: Duration, connected: Duration) -> Duration {
+        // Two more round trips follow, and either may lose a packet.
+        let measured = connected.saturating_sub(SCHEDULING_DELAY) * 2 * RECOVERY_ROUND_TRIPS;
+        local + measured.max(self.allowance()).min(ALLOWANCE_MAX)
+    }
+
+    /// The receive window of a stream. It at most doubles: a socket has no more in flight with default kernel settings.
+    pub(crate) fn stream_window(&self, configured: u32) -> u32 {
+        match self.lock().lowest {
+            Some(lowest) if lowest >= LONG_ROUND_TRIP => configured.saturating_mul(2),
+            _ => configured,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ALLOWANCE_MAX, Duration, Link, WIDE_TTL};
+
+    const fn ms(millis: u64) -> Duration {
+        Duration::from_millis(millis)
+    }
+
+    fn link(round_trip: Duration) -> Link {
+        let link = Link::default();
+        link.record_handshake(round_trip);
+        link
+    }
+
+    #[test]
+    fn a_local_peer_gets_no_allowance_even_after_a_pause() {
+        let link = link(ms(80));
+        link.record_pings(None, ms(1));
+        link.record_pings(Some(ms(1)), ms(1900));
+        link.record_connect(true);
+        assert_eq!(link.allowance_for(1 << 20), Duration::ZERO);
+        assert_eq!(link.connect_timeout(ms(2000)), ms(2000));
+        assert_eq!(link.handshake_timeout(ms(2000), ms(1)), ms(2000));
+        assert_eq!(link.stream_window(100), 100);
+    }
+
+    #[test]
+    fn the_allowance_follows_the_queue_and_is_capped() {
+        let link = link(ms(300));
+        assert_eq!(link.allowance(), ms(7000));
+        link.record_pings(Some(ms(1300)), ms(1500));
+        assert_eq!(link.allowance(), ms(11_000));
+        assert_eq!(link.allowance_for(16 * 1024), ms(13_500));
+        link.record_pings(Some(ms(60_000)), ms(60_000));
+        assert_eq!(link.allowance(), ALLOWANCE_MAX);
+        link.record_pings(Some(ms(60_000)), ms(300));
+        assert_eq!(link.allowance(), ms(7000));
+        assert_eq!(link.stream_window(100), 200);
+    }
+
+    #[test]
+    fn an_unknown_peer_gets_longer_to_connect_after_a_timeout() {
+        let link = Link::default();
+        assert_eq!(link.connect_timeout(ms(2000)), ms(2000));
+        link.record_connect(true);
+        assert_eq!(link.connect_timeout(ms(2000)), ms(6000));
+        assert_eq!(link.handshake_timeout(ms(2000), ms(1050)), ms(10_000));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_distant_link_that_carries_much_per_round_trip_is_wide() {
+        let (local, distant) = (link(ms(1)), link(ms(100)));
+        local.record_burst(Duration::ZERO);
+        distant.record_burst(ms(800));
+        assert!(!local.is_wide() && !distant.is_wide());
+        distant.record_burst(ms(40));
+        assert!(distant.is_wide());
+        tokio::time::advance(WIDE_TTL).await;
+        assert!(!distant.is_wide());
+    }
+}
