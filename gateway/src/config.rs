@@ -86,6 +86,12 @@ pub struct GatewayConfig {
     /// Where the admin API, health and metrics are served.
     #[serde(deserialize_with = "deserialize_listener")]
     pub admin_listen: SocketAddr,
+    /// Where outbound-only vendors connect, under mutual TLS. Without it, this gateway cannot reach them.
+    #[serde(deserialize_with = "deserialize_listener")]
+    pub vendor_listen: Option<SocketAddr>,
+    /// `host:port` where vendors reach `vendor_listen`. Empty means `vendor_listen` itself.
+    #[serde(deserialize_with = "address::deserialize_secured_reached")]
+    pub vendor_advertise: String,
     /// Addresses of the metadata service.
     #[serde(deserialize_with = "address::deserialize_secured")]
     pub metad: Vec<String>,
@@ -147,6 +153,8 @@ impl Default for GatewayConfig {
             data: None,
             listen: SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9000),
             admin_listen: SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9001),
+            vendor_listen: None,
+            vendor_advertise: String::new(),
             metad: Vec::new(),
             cluster_secret_file: None,
             kek_file: None,
@@ -196,6 +204,7 @@ impl GatewayConfig {
         }
         self.check_website_domain()?;
         self.check_oidc_issuers()?;
+        self.check_vendor_port()?;
         if self.access_log_interval_s == 0 {
             return Err(Error::Config(
                 "access_log_interval_s is 0: give 1 or more".to_owned(),
@@ -223,6 +232,19 @@ impl GatewayConfig {
             }
         }
         Ok(())
+    }
+
+    fn check_vendor_port(&self) -> Result<(), Error> {
+        match (self.vendor_listen, self.vendor_advertise.as_str()) {
+            (Some(listen), "") if listen.ip().is_unspecified() => Err(Error::Config(format!(
+                "vendor_listen = {listen} is every address of this machine: set vendor_advertise to the HOST:PORT where \
+                 vendors reach this gateway"
+            ))),
+            (None, advertise) if !advertise.is_empty() => Err(Error::Config(
+                "vendor_advertise is set, but vendor_listen is not: set both, or neither".to_owned(),
+            )),
+            _ => Ok(()),
+        }
     }
 
     fn check_oidc_issuers(&self) -> Result<(), Error> {

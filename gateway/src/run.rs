@@ -4,7 +4,7 @@
 use crate::api::context::{CurrentRootKeys, Readiness, RootKeys, StoreSlot};
 use crate::api::limits::ANSWER_PATIENCE;
 use crate::cluster::instance::Instance;
-use crate::cluster::network::{NetworkAgents, NetworkMetad};
+use crate::cluster::network::{NetworkAgents, NetworkMetad, VendorPort};
 use crate::config::{GatewayConfig, Secret};
 use crate::data::store::{Store, StoreParts};
 use crate::environment::{Clock, Randomness, SystemClock, SystemRandomness};
@@ -14,11 +14,11 @@ use crate::kek::Kek;
 use crate::limits::{CONNECT_WAIT, END_SESSION_WAIT, START_PAUSE, START_SAID_EVERY};
 use crate::metrics::Metrics;
 use futures::FutureExt as _;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use prometheus::Registry;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 use tokio::net::TcpListener;
 use tokio::time::Instant;
@@ -84,7 +84,13 @@ pub fn run(
             Some(data) => Instance::kept(data, &*environment.random)?,
             None => Instance::passing(&*environment.random),
         };
-        let connected = connect(&secret, &config.metad, instance.number(), &environment)?;
+        let mut connected = connect(&secret, &config.metad, instance.number(), &environment)?;
+        if let Some(listen) = config.vendor_listen {
+            let (listen, advertise) = (listen.to_string(), &config.vendor_advertise);
+            connected
+                .open_vendor_port(&listen, advertise, &environment)
+                .await?;
+        }
         let tls = config.tls()?;
         let listeners = Listeners {
             s3: listen("listen", config.listen)?,
@@ -221,6 +227,7 @@ pub struct Connected {
     pub metad: Arc<NetworkMetad>,
     /// To vendor agents.
     pub agents: NetworkAgents,
+    vendor_port: Mutex<Option<VendorPort>>,
     credentials: Credentials,
     authority: Arc<Authority>,
     clock: Arc<dyn Clock>,
@@ -263,6 +270,7 @@ pub fn connect(
             Arc::clone(&environment.clock),
             Arc::clone(&environment.random),
         ),
+        vendor_port: Mutex::default(),
         credentials,
         authority,
         clock: Arc::clone(&environment.clock),
@@ -270,7 +278,30 @@ pub fn connect(
 }
 
 impl Connected {
-    /// Keeps the certificate and the addresses of the metadata nodes fresh until `stop`.
+    /// Listens for vendors at `listen`, and announces `advertise`, or the bound address if that is empty.
+    /// [`Connected::upkeep`] serves the port.
+    ///
+    /// # Errors
+    /// When the address cannot be bound.
+    pub async fn open_vendor_port(
+        &mut self,
+        listen: &str,
+        advertise: &str,
+        environment: &Environment,
+    ) -> Result<(), Error> {
+        let port = VendorPort::open(
+            self.agents.clone(),
+            &*environment.network,
+            listen,
+            advertise,
+            &environment.registry,
+        )
+        .await?;
+        self.vendor_port = Some(port).into();
+        Ok(())
+    }
+
+    /// Keeps the certificate and the addresses of the metadata nodes fresh, and serves the vendor port, until `stop`.
     pub fn upkeep(&self, stop: CancellationToken) -> BoxFuture<'static, ()> {
         let clock = Arc::clone(&self.clock);
         let renewing = keep_issued(
@@ -280,6 +311,12 @@ impl Connected {
             stop.clone(),
         );
         let metad = Arc::clone(&self.metad);
+        let port = self
+            .vendor_port
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .take();
+        let serving = OptionFuture::from(port.map(|port| port.serve(self.credentials.clone(), stop.clone())));
         async move {
             let following = async {
                 tokio::select! {
@@ -288,7 +325,7 @@ impl Connected {
                     () = metad.follow_members() => {}
                 }
             };
-            tokio::join!(renewing, following);
+            tokio::join!(renewing, following, serving);
         }
         .boxed()
     }

@@ -1,7 +1,8 @@
-//! Handshakes under way, the oldest of which gives way when there are too many: who connects and says nothing
-//! must not keep out those who have something to say.
+//! Bounds the number of handshakes in progress. When the bound is reached, the source address with the most handshakes
+//! loses its oldest one. So a host that opens connections and sends nothing displaces only its own.
 
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Mutex, PoisonError};
 use tokio_util::sync::CancellationToken;
 
@@ -15,8 +16,38 @@ pub(crate) struct Handshakes {
 #[derive(Debug, Default)]
 struct UnderWay {
     begun: u64,
-    /// Oldest first.
-    oldest: VecDeque<(u64, CancellationToken)>,
+    count: usize,
+    /// By source, then by number, which is oldest first. No source is empty.
+    sources: BTreeMap<IpAddr, BTreeMap<u64, CancellationToken>>,
+}
+
+impl UnderWay {
+    fn remove(&mut self, source: IpAddr, number: u64) -> Option<CancellationToken> {
+        let of_source = self.sources.get_mut(&source)?;
+        let removed = of_source.remove(&number)?;
+        if of_source.is_empty() {
+            self.sources.remove(&source);
+        }
+        self.count -= 1;
+        Some(removed)
+    }
+
+    fn evict(&mut self) -> Option<CancellationToken> {
+        let oldest = self.sources.iter().filter_map(|(source, handshakes)| {
+            let (number, _) = handshakes.first_key_value()?;
+            Some((std::cmp::Reverse(handshakes.len()), *number, *source))
+        });
+        let (_, number, source) = oldest.min()?;
+        self.remove(source, number)
+    }
+}
+
+/// One IPv6 host usually has a whole /64 network.
+fn source_of(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+        address @ IpAddr::V4(_) => address,
+    }
 }
 
 impl Handshakes {
@@ -28,20 +59,23 @@ impl Handshakes {
         }
     }
 
-    /// One more; the oldest is told to give way if there are too many.
-    pub(crate) fn begin(&self) -> Handshake<'_> {
+    /// Adds a handshake with `from`, and cancels another one if there are too many.
+    pub(crate) fn begin(&self, from: IpAddr) -> Handshake<'_> {
         let mut under_way = self.under_way.lock().unwrap_or_else(PoisonError::into_inner);
-        if under_way.oldest.len() >= self.most
-            && let Some((_, oldest)) = under_way.oldest.pop_front()
-        {
-            oldest.cancel();
-        }
-        let number = under_way.begun;
+        let (source, number) = (source_of(from), under_way.begun);
         under_way.begun += 1;
+        under_way.count += 1;
         let give_way = CancellationToken::new();
-        under_way.oldest.push_back((number, give_way.clone()));
+        let of_source = under_way.sources.entry(source).or_default();
+        of_source.insert(number, give_way.clone());
+        if under_way.count > self.most
+            && let Some(evicted) = under_way.evict()
+        {
+            evicted.cancel();
+        }
         Handshake {
             all: self,
+            source,
             number,
             give_way,
         }
@@ -52,6 +86,7 @@ impl Handshakes {
 #[derive(Debug)]
 pub(crate) struct Handshake<'a> {
     all: &'a Handshakes,
+    source: IpAddr,
     number: u64,
     give_way: CancellationToken,
 }
@@ -66,11 +101,6 @@ impl Handshake<'_> {
 impl Drop for Handshake<'_> {
     fn drop(&mut self) {
         let mut under_way = self.all.under_way.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Ok(at) = under_way
-            .oldest
-            .binary_search_by_key(&self.number, |(number, _)| *number)
-        {
-            under_way.oldest.remove(at);
-        }
+        under_way.remove(self.source, self.number);
     }
 }

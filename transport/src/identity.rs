@@ -22,6 +22,8 @@ pub enum Identity {
 pub enum Expect {
     /// Any metadata node of the cluster.
     AnyMetad,
+    /// Any gateway of the cluster.
+    AnyGateway,
     /// Exactly this service.
     Exactly(Identity),
 }
@@ -111,6 +113,7 @@ impl Expect {
     pub fn admits(&self, identity: Identity) -> bool {
         match self {
             Self::AnyMetad => matches!(identity, Identity::Metad(_)),
+            Self::AnyGateway => matches!(identity, Identity::Gateway(_)),
             Self::Exactly(expected) => *expected == identity,
         }
     }
@@ -120,6 +123,7 @@ impl fmt::Display for Expect {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::AnyMetad => f.write_str("any metadata node"),
+            Self::AnyGateway => f.write_str("any gateway"),
             Self::Exactly(identity) => identity.fmt(f),
         }
     }

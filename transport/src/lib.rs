@@ -20,6 +20,7 @@ pub mod metad_nodes;
 pub mod network;
 pub mod public_tls;
 mod read_ahead;
+pub mod reverse;
 pub mod secret_file;
 pub mod server;
 mod tls;

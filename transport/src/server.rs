@@ -9,6 +9,7 @@ use crate::join_key::Binding;
 use crate::link::Link;
 use crate::network::{BoxStream, Listener};
 use crate::read_ahead::ReadAhead;
+use crate::reverse::Adopter;
 use crate::tls;
 use crate::unbuffered::Unbuffered;
 use futures::TryFutureExt;
@@ -24,6 +25,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -63,8 +65,8 @@ pub(crate) fn connection_window(streams: u32, stream_window_bytes: u32) -> u32 {
 pub struct ServerLimits {
     /// Connections at a time whose handshake is over; further ones are closed.
     pub connections: usize,
-    /// Handshakes under way at a time, beside `connections`: the oldest is given up for a further one, so that
-    /// those who connect and say nothing keep out nobody who does.
+    /// Handshakes under way at a time, in addition to `connections`. For a further one, the source address that has
+    /// the most loses its oldest.
     pub handshakes: usize,
     /// Connections without a certificate among them; further ones are closed, so that nobody's cannot keep out
     /// those who belong here.
@@ -105,16 +107,29 @@ impl Default for ServerLimits {
 ///
 /// Credentials without a certificate serve nobody: connections are refused until they are replaced.
 pub async fn serve(
+    listener: Box<dyn Listener>,
+    credentials: Credentials,
+    router: axum::Router,
+    limits: ServerLimits,
+    stop: CancellationToken,
+) {
+    serve_with(listener, credentials, router, limits, None, stop).await;
+}
+
+/// Like [`serve`]. An `adopter` gets the reversed connections.
+pub(crate) async fn serve_with(
     mut listener: Box<dyn Listener>,
     credentials: Credentials,
     router: axum::Router,
     limits: ServerLimits,
+    adopter: Option<Adopter>,
     stop: CancellationToken,
 ) {
     let server = Arc::new(Server {
         credentials,
         router: TowerToHyperService::new(router),
         limits,
+        adopter,
         handshakes: Handshakes::new(limits.handshakes),
         places: Semaphore::new(limits.connections),
         anonymous: Semaphore::new(limits.anonymous),
@@ -160,6 +175,7 @@ struct Server {
     credentials: Credentials,
     router: TowerToHyperService<axum::Router>,
     limits: ServerLimits,
+    adopter: Option<Adopter>,
     handshakes: Handshakes,
     /// Places of connections.
     places: Semaphore,
@@ -176,15 +192,15 @@ impl Server {
             tracing::warn!(%from, "refused a connection: this service has no certificate yet");
             return;
         };
-        let under_way = self.handshakes.begin();
+        let under_way = self.handshakes.begin(from.ip());
         let activity = Activity::new(Arc::default());
-        let stream = ReadAhead::new(Observed::new(stream, activity.clone()));
         let stream = tokio::select! {
             () = self.stop.cancelled() => return,
             () = under_way.gives_way() => return tracing::debug!(%from, "too many handshakes at a time"),
             () = self.handshake_timeout(&activity) => return tracing::debug!(%from, "a handshake took too long"),
-            shaken = TlsAcceptor::from(config).accept(stream) => match shaken {
-                Ok(mut stream) => {
+            shaken = self.handshake(TlsAcceptor::from(config), stream, &activity) => match shaken {
+                Ok(None) => return,
+                Ok(Some(mut stream)) => {
                     activity.handshake_done();
                     stream.get_mut().1.set_buffer_limit(Some(tls::SEALED_BYTES));
                     stream
@@ -255,6 +271,23 @@ impl Server {
         if let Err(error) = served {
             tracing::debug!(%from, %peer, %error, "a connection broke");
         }
+    }
+
+    /// Returns `None` for a reversed connection, which now belongs to the adopter.
+    async fn handshake(
+        &self,
+        acceptor: TlsAcceptor,
+        mut stream: BoxStream,
+        activity: &Arc<Activity>,
+    ) -> std::io::Result<Option<TlsStream<ReadAhead<Observed<BoxStream>>>>> {
+        if let Some(adopter) = &self.adopter {
+            match adopter.adopt_or_return(stream).await? {
+                Some(ordinary) => stream = ordinary,
+                None => return Ok(None),
+            }
+        }
+        let stream = ReadAhead::new(Observed::new(stream, activity.clone()));
+        acceptor.accept(stream).await.map(Some)
     }
 
     /// Returns when the handshake of a connection that was just opened has taken too long.

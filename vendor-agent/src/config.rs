@@ -8,6 +8,7 @@ use serde::Deserialize;
 use std::path::PathBuf;
 use ullage_model::ids::ClusterId;
 use ullage_model::wire::agent::Characteristics;
+use ullage_model::wire::outbound::OUTBOUND_ONLY_ADDRESS;
 use ullage_model::{address, units};
 
 /// Settings of `ullage vendor-agent`.
@@ -179,7 +180,9 @@ impl Config {
 
     /// Where and whose the vendor is.
     pub(crate) fn characteristics(&self) -> Characteristics {
-        let address = if self.advertise.is_empty() {
+        let address = if self.outbound_only {
+            OUTBOUND_ONLY_ADDRESS
+        } else if self.advertise.is_empty() {
             &self.listen
         } else {
             &self.advertise
@@ -190,7 +193,7 @@ impl Config {
             zone: self.zone.clone(),
             rack: self.rack.clone(),
             price: self.price,
-            address: address.clone(),
+            address: address.to_owned(),
         }
     }
 }

@@ -148,6 +148,20 @@ pub trait PeerSender: Send + Sync + 'static {
         header: ChunkHeader,
         parts: ChunkParts,
     ) -> BoxFuture<'_, HopReports>;
+    /// Like [`PeerSender::put_chunk`], for repair and rebalancing. No client waits for it, so it may take a detour
+    /// through a gateway.
+    fn move_chunk(
+        &self,
+        vendor: VendorId,
+        header: ChunkHeader,
+        parts: ChunkParts,
+    ) -> BoxFuture<'_, HopReports> {
+        self.put_chunk(vendor, header, parts)
+    }
+    /// Learns the addresses of the gateways' vendor ports.
+    fn learn_gateways(&self, addresses: Vec<String>) {
+        let _ = addresses;
+    }
     /// Learns where the vendors are now. Nothing to implementations that have no addresses.
     fn learn(&self, addresses: &[(VendorId, String)]) {
         let _ = addresses;

@@ -359,6 +359,7 @@ impl Agent {
             self.metad.learn(&directory.metad);
             self.services.set_directory(directory);
         }
+        self.peers.learn_gateways(reply.gateways.addresses);
         self.sending.ordered(reply.send);
         self.audits.ordered(reply.audits);
         self.urgent_scrubs.ordered(reply.scrubs, reply.closed.mark);

@@ -19,7 +19,7 @@ use crate::sync::lock;
 use crate::workers::Workers;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use prometheus::Registry;
+use prometheus::{IntGauge, Registry};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, SystemTime};
@@ -32,6 +32,7 @@ use ullage_transport::credentials::{Credentials, Renewed, WallClock, keep_renewe
 use ullage_transport::expiry;
 use ullage_transport::health;
 use ullage_transport::network::{Datagrams, Listener, Network};
+use ullage_transport::reverse::{Dialer, DialerParts};
 use ullage_transport::server::{ServerLimits, serve};
 
 /// How long chunks under way have to end after the stop.
@@ -118,8 +119,8 @@ pub struct Service {
 
 /// The addresses at which the service is reached, taken before anything else.
 struct Doors {
-    services: Box<dyn Listener>,
-    probes: Box<dyn Datagrams>,
+    /// The ports for chunks and for probes. An outbound-only agent has neither.
+    inbound: Option<(Box<dyn Listener>, Box<dyn Datagrams>)>,
     admin: Box<dyn Listener>,
 }
 
@@ -136,9 +137,11 @@ impl Service {
     ) -> BoxFuture<'static, Result<Self, AgentError>> {
         Box::pin(async move {
             let doors = Doors::open(&config, environment.network.as_ref()).await?;
-            let address = local(&config.listen, doors.services.local_address())?;
             let admin_address = local(&config.admin_listen, doors.admin.local_address())?;
-            config.advertise = advertised(&config, address)?;
+            if let Some((services, _)) = &doors.inbound {
+                config.advertise = advertised(&config, local(&config.listen, services.local_address())?)?;
+            }
+            let listen = config.listen.clone();
             let stop = CancellationToken::new();
             let known = Arc::new(OnceLock::new());
             let mut running = JoinSet::new();
@@ -160,9 +163,15 @@ impl Service {
                 ..ServerLimits::default()
             };
             let credentials = entered.credentials.clone();
-            let serving = serve(doors.services, credentials, router, limits, stop.clone());
-            let serving = tokio::spawn(serving);
-            running.spawn(until(stop.clone(), respond_forever(doors.probes, cookies)));
+            let services: Box<dyn Listener> = match doors.inbound {
+                Some((services, probes)) => {
+                    running.spawn(until(stop.clone(), respond_forever(probes, cookies)));
+                    services
+                }
+                None => Box::new(Dialer::start(entered.dialer)),
+            };
+            let address = local(&listen, services.local_address())?;
+            let serving = tokio::spawn(serve(services, credentials, router, limits, stop.clone()));
             let known = keep_known(
                 Arc::downgrade(&agent),
                 entered.enroller.clone(),
@@ -208,7 +217,7 @@ impl Service {
         &self.agent
     }
 
-    /// Where services reach it.
+    /// Where services reach it. Unspecified for an outbound-only agent.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
@@ -256,22 +265,22 @@ impl Doors {
             let address = address.to_owned();
             move |source| AgentError::Listen { address, source }
         };
-        let services = network
-            .listen(&config.listen)
-            .await
-            .map_err(failed(&config.listen))?;
-        // The same number, whichever the system chose.
-        let probed = local(&config.listen, services.local_address())?.to_string();
-        let probes = network.datagrams(&probed).await.map_err(failed(&probed))?;
+        let mut inbound = None;
+        if !config.outbound_only {
+            let services = network
+                .listen(&config.listen)
+                .await
+                .map_err(failed(&config.listen))?;
+            // The same number, whichever the system chose.
+            let probed = local(&config.listen, services.local_address())?.to_string();
+            let probes = network.datagrams(&probed).await.map_err(failed(&probed))?;
+            inbound = Some((services, probes));
+        }
         let admin = network
             .listen(&config.admin_listen)
             .await
             .map_err(failed(&config.admin_listen))?;
-        Ok(Self {
-            services,
-            probes,
-            admin,
-        })
+        Ok(Self { inbound, admin })
     }
 }
 
@@ -306,6 +315,7 @@ struct Entered {
     agent: Arc<Agent>,
     credentials: Credentials,
     enroller: Enroller,
+    dialer: DialerParts,
     cookie_key: [u8; 32],
     clock: Arc<dyn MonotonicClock>,
     wall: WallClock,
@@ -343,10 +353,19 @@ async fn enter(config: Config, environment: RunEnvironment) -> Result<Entered, A
     let random = number(&environment.random);
     let metad = Arc::new(NetworkMetad::new(client.clone(), addresses, random));
     let enroller = enroller.with_certificate(Arc::clone(&metad));
+    let peers = Arc::new(NetworkPeers::new(client));
+    let jitter = Arc::clone(&environment.random);
+    let dialer = DialerParts {
+        network: Arc::clone(&environment.network),
+        credentials: credentials.clone(),
+        gateways: peers.gateways(),
+        random: Box::new(move || number(&jitter)),
+        open: gateway_connections(&environment.registry)?,
+    };
     let parts = AgentEnvironment {
         clock: environment.clock,
         metad: Arc::clone(&metad) as _,
-        peers: Arc::new(NetworkPeers::new(client)),
+        peers,
         index: environment.index,
         registry: environment.registry,
         devices: environment.devices,
@@ -358,11 +377,21 @@ async fn enter(config: Config, environment: RunEnvironment) -> Result<Entered, A
         agent,
         credentials,
         enroller,
+        dialer,
         cookie_key,
         clock,
         wall: environment.wall,
         new_devices: environment.new_devices,
     })
+}
+
+fn gateway_connections(registry: &Registry) -> prometheus::Result<IntGauge> {
+    let gauge = IntGauge::new(
+        "ullage_agent_gateway_connections",
+        "Connections that an outbound-only agent has open to gateways.",
+    )?;
+    registry.register(Box::new(gauge.clone()))?;
+    Ok(gauge)
 }
 
 /// Keeps what an enrolment brought: first of all whose vendor this is, so that a directory of another cluster

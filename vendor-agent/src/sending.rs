@@ -166,7 +166,7 @@ impl Agent {
             }
             parts => parts?,
         };
-        let mut reports = self.peers.put_chunk(to, order.header, parts).await;
+        let mut reports = self.peers.move_chunk(to, order.header, parts).await;
         while let Some(report) = reports.next().await {
             match report {
                 HopReport::Stored { vendor, receipts } if vendor == to => return Ok(receipts),

@@ -28,6 +28,12 @@ pub struct Options {
     /// Address of the admin API, health and metrics [default: 127.0.0.1:9001].
     #[arg(long, value_name = "ADDRESS", value_parser = listener, env = "ULLAGE_ADMIN_LISTEN")]
     admin_listen: Option<SocketAddr>,
+    /// Address at which outbound-only vendors connect, under mutual TLS; the usual port is 9330 [default: none].
+    #[arg(long, value_name = "ADDRESS", value_parser = listener, env = "ULLAGE_VENDOR_LISTEN")]
+    vendor_listen: Option<SocketAddr>,
+    /// HOST:PORT where vendors reach this gateway, if that is not --vendor-listen. Each gateway needs its own.
+    #[arg(long, value_name = "ADDRESS", env = "ULLAGE_VENDOR_ADVERTISE")]
+    vendor_advertise: Option<String>,
     /// Addresses of the metadata nodes, HOST:PORT separated by commas.
     #[arg(long, value_name = "ADDRESSES", env = "ULLAGE_METAD", value_delimiter = ',')]
     metad: Option<Vec<String>>,
@@ -153,6 +159,10 @@ impl Options {
         }
         for address in &config.metad {
             check_address("metad", address).map_err(|error| refused(file, &error))?;
+        }
+        if !config.vendor_advertise.is_empty() {
+            check_address("vendor_advertise", &config.vendor_advertise)
+                .map_err(|error| refused(file, &error))?;
         }
         Ok(config)
     }

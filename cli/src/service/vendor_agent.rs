@@ -40,6 +40,17 @@ pub struct Options {
     /// HOST:PORT where gateways and other vendors reach this agent, if that is not what it listens on.
     #[arg(long, value_name = "ADDRESS", env = "ULLAGE_ADVERTISE")]
     advertise: Option<String>,
+    /// Accept no connections, and connect to the gateways instead: for a machine behind NAT or a firewall. --listen and
+    /// --advertise are then not used.
+    #[arg(
+        long,
+        value_name = "BOOL",
+        env = "ULLAGE_OUTBOUND_ONLY",
+        num_args = 0..=1,
+        default_missing_value = "true",
+        value_parser = clap::builder::BoolishValueParser::new()
+    )]
+    outbound_only: Option<bool>,
     /// Address for health and metrics [default: 0.0.0.0:9321].
     #[arg(long, value_name = "ADDRESS", env = "ULLAGE_ADMIN_LISTEN")]
     admin_listen: Option<String>,

@@ -64,6 +64,11 @@ pub trait AgentClient: Send + Sync + fmt::Debug {
         None
     }
 
+    /// `host:port` where this gateway accepts connections from vendors, if it does.
+    fn vendor_port(&self) -> Option<String> {
+        None
+    }
+
     /// Measures the path to `to`; `None` when there is nothing to be measured.
     fn probe(&self, _to: VendorId) -> Option<BoxFuture<'static, Result<Echo, ChunkRefusal>>> {
         None

@@ -1,5 +1,5 @@
 //! Checks whether this gateway can connect to each vendor, and reports the results to the leader, which decides whether
-//! a vendor is unreachable.
+//! a vendor is unreachable. The same report announces the gateway's vendor port.
 //!
 //! Path probes cannot serve for this: they are datagrams, which may pass where TCP is filtered, and they skip dead
 //! vendors, which must be checked so that they can return.
@@ -99,13 +99,16 @@ async fn check(engine: &Engine, results: &Mutex<Results>, vendor: VendorId, addr
 
 async fn keep_reporting(engine: &Engine, results: &Mutex<Results>) {
     loop {
-        sleep(REPORT_INTERVAL).await;
-        let report = report(&lock(results));
+        let mut report = report(&lock(results));
+        if engine.keeper.session().view().format_level >= REACHABILITY_LEVEL {
+            report.vendor_port = engine.context.agents.vendor_port();
+        }
         if report != ReachabilityReport::default()
             && let Err(error) = engine.context.metad.report_reachability(report).await
         {
             tracing::debug!(%error, "cannot report which vendors are reachable");
         }
+        sleep(REPORT_INTERVAL).await;
     }
 }
 

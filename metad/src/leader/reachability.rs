@@ -13,6 +13,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use ullage_model::fat::rows::VendorRow;
 use ullage_model::ids::VendorId;
+use ullage_model::wire::outbound::{GatewayPorts, OUTBOUND_ONLY_ADDRESS};
 use ullage_model::wire::reachability::{FailedChecks, ReachabilityReport, expects_connections};
 
 const FAILING_FOR: Duration = Duration::from_secs(10);
@@ -24,11 +25,18 @@ struct Report {
     received: Duration,
     reached: BTreeSet<VendorId>,
     failed: BTreeMap<VendorId, FailedChecks>,
+    vendor_port: Option<String>,
 }
 
 impl Report {
+    /// Only failures to connect count here. An outbound-only vendor must connect to the gateway.
     fn is_isolated(&self) -> bool {
-        self.reached.is_empty() && self.failed.len() > 1
+        self.reached.is_empty() && self.failed_to_connect().nth(1).is_some()
+    }
+
+    fn failed_to_connect(&self) -> impl Iterator<Item = &FailedChecks> {
+        let failed = self.failed.values();
+        failed.filter(|failed| failed.address != OUTBOUND_ONLY_ADDRESS)
     }
 }
 
@@ -169,6 +177,7 @@ impl Reachability {
             received: now,
             reached: report.reached.into_iter().collect(),
             failed: failed.collect(),
+            vendor_port: report.vendor_port,
         };
         let reports = &mut inner.reports;
         reports.retain(|_, report| now.saturating_sub(report.received) < REPORT_TTL);
@@ -196,10 +205,21 @@ impl Reachability {
         let isolated =
             reports.filter(|report| report.is_isolated() && now.saturating_sub(report.received) < REPORT_TTL);
         let examples = isolated.filter_map(|report| {
-            let mut failures = report.failed.values();
+            let mut failures = report.failed_to_connect();
             failures.find(|failed| inner.failed_while_running(failed, report.received))
         });
         examples.cloned().collect()
+    }
+
+    /// The vendor ports of the gateways that are running.
+    pub(crate) fn gateway_ports(&self, now: Duration) -> GatewayPorts {
+        let inner = self.lock();
+        let reports = inner.reports.values();
+        let current = reports.filter(|report| now.saturating_sub(report.received) < REPORT_TTL);
+        let addresses: BTreeSet<&String> = current.filter_map(|report| report.vendor_port.as_ref()).collect();
+        GatewayPorts {
+            addresses: addresses.into_iter().cloned().collect(),
+        }
     }
 
     /// The verdict on the vendor, if it is unreachable.
@@ -264,6 +284,7 @@ mod tests {
         ReachabilityReport {
             reached: reached.iter().copied().map(VendorId).collect(),
             failed: failed.collect(),
+            vendor_port: None,
         }
     }
 

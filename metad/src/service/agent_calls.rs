@@ -57,6 +57,7 @@ impl Metad {
         command: &Command,
     ) -> Result<RegisterReply, MetadError> {
         let leadership = self.leading().await?;
+        self.check_outbound_only(command)?;
         let _registering = leadership.soft.registering(key);
         let increase = self.price_increase(&key)?;
         let reply = match self.redundant_registration(&leadership, command)? {
@@ -385,7 +386,7 @@ impl Metad {
             receipts: signed.into_iter().map(|(_, copy)| copy).collect(),
             findings: leadership.health.findings_about(vendor),
             scrubs: leadership.soft.scrubs.orders(vendor),
-            gateways: Default::default(),
+            gateways: leadership.soft.reachability.gateway_ports(self.clock().now()),
         };
         Ok((reply, busy))
     }

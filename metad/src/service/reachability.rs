@@ -9,8 +9,10 @@ use ullage_model::fat::query::{self, VendorWithRooms};
 use ullage_model::fat::rows::{SessionState, VendorRow, VendorState};
 use ullage_model::ids::VendorId;
 use ullage_model::limits::MOVER_INSTANCE;
+use ullage_model::rejection::Rejection;
 use ullage_model::store::StoreError;
 use ullage_model::wire::metad::MetadError;
+use ullage_model::wire::outbound::OUTBOUND_ONLY_LEVEL;
 use ullage_model::wire::reachability::{REACHABILITY_LEVEL, ReachabilityReport};
 
 /// How long a new leader waits for the first reports before it lets a stale or dead vendor return without a check.
@@ -78,6 +80,25 @@ impl Metad {
         }
         let is_same = row.name == register.name && registered == register.characteristics;
         Ok((is_same && self.awaits_check(leadership, &row)?).then_some(row.vendor))
+    }
+
+    /// Refuses to register an outbound-only vendor while the cluster may have gateways that cannot reach it.
+    pub(super) fn check_outbound_only(&self, command: &Command) -> Result<(), MetadError> {
+        let (Command::RegisterVendor(register)
+        | Command::ReadmitVendor(register)
+        | Command::EnrolVendor { register, .. }) = command
+        else {
+            return Ok(());
+        };
+        let cluster = query::cluster(&**self.stale()).map_err(unavailable)?;
+        let level = cluster.map_or(0, |row| row.format_level);
+        if register.characteristics.is_outbound_only() && level < OUTBOUND_ONLY_LEVEL {
+            return Err(MetadError::Refused(Rejection::Invalid(format!(
+                "outbound_only needs format level {OUTBOUND_ONLY_LEVEL}, but the cluster is at level {level}. Its operator \
+                 must upgrade all services and run `ullage admin upgrade finalize`"
+            ))));
+        }
+        Ok(())
     }
 
     /// Those of `vendors` that are not unreachable. Only the leader knows, so other nodes return all.

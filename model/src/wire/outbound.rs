@@ -8,6 +8,13 @@ use serde::{Deserialize, Serialize};
 /// What an outbound-only vendor registers instead of an address. It has no port, so nothing can connect to it.
 pub const OUTBOUND_ONLY_ADDRESS: &str = "outbound-only";
 
+/// The format level from which a vendor may register as outbound-only. Older gateways cannot reach such a vendor.
+pub const OUTBOUND_ONLY_LEVEL: u32 = 7;
+
+/// Connections that such a vendor keeps to each gateway: one each for small calls, writes and reads, so that none of these
+/// waits behind the data of another.
+pub const LANES: u8 = 3;
+
 impl Characteristics {
     /// Whether the vendor accepts no connections and connects to the gateways instead.
     #[must_use]
@@ -19,6 +26,6 @@ impl Characteristics {
 /// The gateways' ports for vendors.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GatewayPorts {
-    /// `host:port` of each.
+    /// `host:port` of each, sorted. The list may be incomplete for a few seconds after a leader change.
     pub addresses: Vec<String>,
 }

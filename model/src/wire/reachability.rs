@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 /// Gateways report from this format level on. Below it, a metadata node may lack the route.
 pub const REACHABILITY_LEVEL: u32 = 7;
 
-/// Whether gateways are expected to be able to connect to `vendor`.
+/// Whether gateways are expected to reach `vendor`: at its address or, if it is outbound-only, over its own connections.
 #[must_use]
 pub fn expects_connections(vendor: &VendorRow) -> bool {
     vendor.state != VendorState::Revoked && !vendor.characteristics.address.is_empty()
@@ -38,6 +38,8 @@ pub struct ReachabilityReport {
     pub reached: Vec<VendorId>,
     /// Vendors that did not.
     pub failed: Vec<FailedChecks>,
+    /// `host:port` where the gateway accepts connections from vendors, if it does.
+    pub vendor_port: Option<String>,
 }
 
 crate::codec::versioned!(ReachabilityReport);

@@ -72,6 +72,7 @@ pub const OFFER: &str = "/v1/vendor/offer";
 /// (`ullage_transport::frame`), the `ChunkHeader`; then the stored bytes, `units::stored_bytes` of the header's
 /// plaintext length; then their BLAKE3 digest, 32 bytes; then its end. The response's body is framed
 /// `HopReport`s, as they arise. A refusal before any byte was taken is answered 409 with a `ChunkRefusal`.
+/// A gateway's vendor port serves it too, for vendors, and relays it to the first vendor of the header's route.
 pub const CHUNK_PUT: &str = "/v1/chunk/put";
 /// A vendor agent's, for gateways: the request body is a `ReadRequest`, the response's the stored bytes of the
 /// frames asked for. A refusal is answered 409 with a `ChunkRefusal`; what fails later resets the stream.

@@ -25,6 +25,7 @@ fn reachability_reports() {
             last_ago_ms: 300,
             error: "connection refused".to_owned(),
         }],
+        vendor_port: Some("g1:9330".to_owned()),
     };
     check("sample", &report);
 }

@@ -20,12 +20,21 @@ impl Links {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// The link to `target`, unless the peer is new.
+    pub(super) fn known(&self, target: &Target) -> Option<Arc<Link>> {
+        self.lock()
+            .get(&peer_of(target))
+            .map(|(link, _)| Arc::clone(link))
+    }
+
+    /// Stores `link` as the link to `target`.
+    pub(super) fn remember(&self, target: &Target, link: Arc<Link>) {
+        self.lock().insert(peer_of(target), (link, Instant::now()));
+    }
+
     /// The link to `target`, which is created if the peer is new.
     pub(super) fn of(&self, target: &Target) -> Arc<Link> {
-        let peer = Target {
-            lane: 0,
-            ..target.clone()
-        };
+        let peer = peer_of(target);
         let (mut links, now) = (self.lock(), Instant::now());
         if !links.contains_key(&peer) {
             links.retain(|_, (link, used)| Arc::strong_count(link) > 1 || now - *used < TTL);
@@ -33,5 +42,12 @@ impl Links {
         let (link, used) = links.entry(peer).or_insert_with(|| (Arc::default(), now));
         *used = now;
         Arc::clone(link)
+    }
+}
+
+fn peer_of(target: &Target) -> Target {
+    Target {
+        lane: 0,
+        ..target.clone()
     }
 }

@@ -1,6 +1,8 @@
 //! Connections by target: made when wanted, one attempt at a time, shared, closed when idle, forgotten when
 //! broken.
 
+mod reversed;
+
 use super::links::Links;
 use super::primed::Primed;
 use super::watch::{Watch, drive};
@@ -24,7 +26,7 @@ use http::Request;
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -55,8 +57,10 @@ pub(super) struct Pool {
     pub(super) limits: ClientLimits,
     lines: Mutex<HashMap<Target, Line>>,
     pub(super) links: Links,
-    /// A stream ended somewhere.
+    /// A stream ended somewhere, or a reversed connection arrived.
     freed: Notify,
+    /// When the port for reversed connections was opened, if there is one.
+    port_opened: OnceLock<Instant>,
 }
 
 /// The connections to one target.
@@ -212,11 +216,15 @@ impl Pool {
             lines: Mutex::default(),
             links: Links::default(),
             freed: Notify::new(),
+            port_opened: OnceLock::new(),
         })
     }
 
     /// A place on a connection to `target`, made if need be.
     pub(super) async fn hold(self: &Arc<Self>, target: &Target) -> Result<Hold, String> {
+        if target.is_reversed() {
+            return self.hold_reversed(target).await;
+        }
         let mut connects = 0;
         loop {
             let freed = self.freed.notified();
@@ -311,6 +319,11 @@ impl Pool {
                 activity,
                 binding,
             }) => {
+                let mut idle = self.limits.idle;
+                if target.is_reversed() {
+                    line.open.clear();
+                    idle = AGE;
+                }
                 let usage = Usage::new();
                 line.open.push(Arc::new(Connection {
                     sender,
@@ -326,7 +339,7 @@ impl Pool {
                     activity,
                     last_ping: None,
                     pings: connection.ping_pong(),
-                    idle: self.limits.idle,
+                    idle,
                     keep_alive: self.limits.keep_alive,
                 };
                 tokio::spawn(drive(connection, watch, Arc::downgrade(self), target));

@@ -3,6 +3,7 @@
 
 mod metad;
 mod peers;
+mod routes;
 
 pub use metad::NetworkMetad;
 pub use peers::NetworkPeers;

@@ -1,6 +1,7 @@
 //! Chunks on their way to the next vendor: bytes out while they come in, reports back as they arise, and a word
 //! about the link when it fails.
 
+use super::routes::Routes;
 use crate::environment::{ChunkParts, HopReports, PeerSender};
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -9,13 +10,12 @@ use futures::{FutureExt as _, StreamExt as _};
 use http::{HeaderMap, StatusCode};
 use http_body::Frame;
 use http_body_util::{BodyExt as _, Limited, StreamBody};
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 use ullage_model::codec;
 use ullage_model::ids::VendorId;
@@ -23,10 +23,7 @@ use ullage_model::wire::chunk::{ChunkHeader, ChunkPart, ChunkRefusal, HopReport}
 use ullage_model::wire::routes;
 use ullage_transport::client::{Answer, Client, Target};
 use ullage_transport::frame::{FrameError, framed, messages};
-use ullage_transport::identity::{Expect, Identity};
 
-/// How long a vendor's address is waited for: two heartbeats.
-const LEARNED_WITHIN: Duration = Duration::from_secs(2);
 /// How long the next hop may take to say whether it takes a chunk: longer than it waits for memory.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 /// How long it may neither take a byte that is there for it nor report.
@@ -35,13 +32,11 @@ const PROGRESS_WITHIN: Duration = Duration::from_secs(15);
 const REPORT_BYTES_MAX: usize = 1024 * 1024;
 /// Longest refusal, in bytes.
 const REFUSAL_BYTES_MAX: usize = 64 * 1024;
-/// Connections for chunks are shared with nothing else.
-const LANE: u8 = 0;
 
 /// The way to other vendors over the network.
 pub struct NetworkPeers {
     client: Client,
-    addresses: watch::Sender<BTreeMap<VendorId, String>>,
+    routes: Routes,
 }
 
 impl NetworkPeers {
@@ -50,35 +45,54 @@ impl NetworkPeers {
     pub fn new(client: Client) -> Self {
         Self {
             client,
-            addresses: watch::Sender::default(),
+            routes: Routes::default(),
         }
     }
 
-    /// Where `vendor` is. A gateway may hear of a new vendor before this agent does, which is soon told too.
-    async fn address(&self, vendor: VendorId) -> Result<String, ChunkRefusal> {
-        let mut addresses = self.addresses.subscribe();
-        let known = timeout(
-            LEARNED_WITHIN,
-            addresses.wait_for(|known| known.contains_key(&vendor)),
-        )
-        .await;
-        let known = known.ok().and_then(Result::ok);
-        let address = known.and_then(|known| known.get(&vendor).cloned());
-        address.ok_or_else(|| link(format!("the address of {vendor} is not known")))
+    /// The addresses of the gateways' vendor ports, as the leader announces them.
+    pub(crate) fn gateways(&self) -> watch::Receiver<Vec<String>> {
+        self.routes.gateways()
     }
 
-    async fn send(
+    /// Tries the routes to `vendor` in turn. The chunk's bytes are held back until one has accepted the header, so
+    /// that they are still there for the next.
+    async fn send_by_any_route(
         &self,
         vendor: VendorId,
         header: &ChunkHeader,
         parts: ChunkParts,
     ) -> Result<HopReports, ChunkRefusal> {
-        let address = self.address(vendor).await?;
-        let target = Target {
-            address,
-            expect: Expect::Exactly(Identity::Vendor(vendor)),
-            lane: LANE,
-        };
+        let (last, others) = self.routes.all(vendor).await?;
+        for target in others {
+            let (release, held) = oneshot::channel::<ChunkParts>();
+            let held = futures::stream::once(held).filter_map(|parts| std::future::ready(parts.ok()));
+            match self
+                .send(target.clone(), vendor, header, held.flatten().boxed())
+                .await
+            {
+                Ok(reports) => {
+                    // If the stream has been reset meanwhile, the reports say so.
+                    let _ = release.send(parts);
+                    return Ok(reports);
+                }
+                Err(refusal @ (ChunkRefusal::Link(_) | ChunkRefusal::Overloaded)) => {
+                    tracing::debug!(%vendor, via = target.address, %refusal, "trying another route for a copy");
+                    self.routes.failed(vendor, &target);
+                }
+                Err(refusal) => return Err(refusal),
+            }
+        }
+        self.send(last, vendor, header, parts).await
+    }
+
+    /// Sends a chunk for `vendor` to `target`, which is that vendor or a gateway.
+    async fn send(
+        &self,
+        target: Target,
+        vendor: VendorId,
+        header: &ChunkHeader,
+        parts: ChunkParts,
+    ) -> Result<HopReports, ChunkRefusal> {
         let progress = Arc::new(Progress::default());
         let header = codec::encode_at(header, self.client.level(&target));
         let bytes = body(&header, parts, Arc::clone(&progress));
@@ -110,17 +124,36 @@ impl PeerSender for NetworkPeers {
         parts: ChunkParts,
     ) -> BoxFuture<'_, HopReports> {
         async move {
-            match self.send(vendor, &header, parts).await {
-                Ok(reports) => reports,
-                Err(refusal) => futures::stream::iter([failed(vendor, refusal)]).boxed(),
-            }
+            let sent = match self.routes.direct(vendor).await {
+                Ok(target) => self.send(target, vendor, &header, parts).await,
+                Err(refusal) => Err(refusal),
+            };
+            reports_or_failure(vendor, sent)
         }
         .boxed()
     }
 
-    fn learn(&self, addresses: &[(VendorId, String)]) {
-        self.addresses.send_replace(addresses.iter().cloned().collect());
+    fn move_chunk(
+        &self,
+        vendor: VendorId,
+        header: ChunkHeader,
+        parts: ChunkParts,
+    ) -> BoxFuture<'_, HopReports> {
+        async move { reports_or_failure(vendor, self.send_by_any_route(vendor, &header, parts).await) }
+            .boxed()
     }
+
+    fn learn_gateways(&self, addresses: Vec<String>) {
+        self.routes.learn_gateways(addresses);
+    }
+
+    fn learn(&self, addresses: &[(VendorId, String)]) {
+        self.routes.learn_vendors(addresses);
+    }
+}
+
+fn reports_or_failure(vendor: VendorId, sent: Result<HopReports, ChunkRefusal>) -> HopReports {
+    sent.unwrap_or_else(|refusal| futures::stream::iter([failed(vendor, refusal)]).boxed())
 }
 
 fn link(reason: String) -> ChunkRefusal {

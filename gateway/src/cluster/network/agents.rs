@@ -1,6 +1,7 @@
 //! Vendor agents over the network. Where they are is what the last sign of life said; each must prove to be the
-//! vendor that is meant.
+//! vendor that is meant. An outbound-only vendor is called over the connections that it has made to the vendor port.
 
+use super::vendor_port::PortState;
 use super::{LANE_CALLS, LANE_CHUNKS, LANE_READS, probing, put};
 use crate::cluster::agent_client::{AgentClient, ChunkStream, Echo, ReportStream, StoredStream};
 use crate::cluster::local_fats::{LocalCopies, LocalCopy, LocalFatError, LocalFats};
@@ -30,7 +31,8 @@ use ullage_transport::network::Network;
 /// Calls to vendor agents. Clones share everything.
 #[derive(Clone, Debug)]
 pub struct NetworkAgents {
-    client: Client,
+    pub(super) client: Client,
+    pub(super) port: Arc<PortState>,
     addresses: Arc<RwLock<BTreeMap<VendorId, String>>>,
     prober: Arc<probing::PathProber>,
 }
@@ -47,6 +49,7 @@ impl NetworkAgents {
         Self {
             prober: Arc::new(probing::PathProber::new(client.clone(), network, clock, random)),
             client,
+            port: Arc::default(),
             addresses: Arc::default(),
         }
     }
@@ -60,9 +63,15 @@ impl NetworkAgents {
         })
     }
 
-    fn known_target(&self, vendor: VendorId, lane: u8) -> Result<Target, ChunkRefusal> {
+    pub(super) fn known_target(&self, vendor: VendorId, lane: u8) -> Result<Target, ChunkRefusal> {
         let unknown = || ChunkRefusal::Link(format!("no address of {vendor} is known"));
-        self.target(vendor, lane).ok_or_else(unknown)
+        let target = self.target(vendor, lane).ok_or_else(unknown)?;
+        if target.is_reversed() && self.port.address().is_none() {
+            return Err(ChunkRefusal::Link(format!(
+                "{vendor} is outbound-only, and this gateway has no vendor_listen setting"
+            )));
+        }
+        Ok(target)
     }
 
     async fn list(
@@ -151,6 +160,11 @@ impl AgentClient for NetworkAgents {
         let told: BTreeMap<VendorId, String> = told.collect();
         self.prober.keep(|vendor| told.contains_key(&vendor));
         *self.addresses.write().unwrap_or_else(PoisonError::into_inner) = told;
+        self.port.learn(vendors, &self.client);
+    }
+
+    fn vendor_port(&self) -> Option<String> {
+        self.port.address().map(str::to_owned)
     }
 
     fn ping(&self, to: VendorId, timeout: Duration) -> Option<BoxFuture<'static, Result<(), String>>> {
@@ -221,7 +235,9 @@ fn headers(request_id: u64) -> HeaderMap {
 }
 
 /// The body of a response that takes the call; anything else is a refusal.
-async fn accepted(response: Result<Response<Answer>, CallError<Infallible>>) -> Result<Answer, ChunkRefusal> {
+pub(super) async fn accepted(
+    response: Result<Response<Answer>, CallError<Infallible>>,
+) -> Result<Answer, ChunkRefusal> {
     let response = response.map_err(|error| ChunkRefusal::Link(error.to_string()))?;
     let status = response.status();
     if status == StatusCode::OK {

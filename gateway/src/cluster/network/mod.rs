@@ -8,9 +8,12 @@ mod batches;
 mod metad;
 mod probing;
 mod put;
+mod relay;
+mod vendor_port;
 
 pub use agents::NetworkAgents;
 pub use metad::NetworkMetad;
+pub(crate) use vendor_port::VendorPort;
 
 /// Connections for calls that are small and urgent.
 const LANE_CALLS: u8 = 0;
@@ -18,3 +21,5 @@ const LANE_CALLS: u8 = 0;
 const LANE_CHUNKS: u8 = 1;
 /// Connections for chunks on their way from vendors.
 const LANE_READS: u8 = 2;
+// An outbound-only vendor makes one connection for each lane.
+const _: () = assert!(LANE_READS + 1 == ullage_model::wire::outbound::LANES);

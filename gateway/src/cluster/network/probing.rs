@@ -104,8 +104,8 @@ impl PathProber {
     pub(super) async fn probe(&self, vendor: VendorId, target: Target) -> Result<Echo, ChunkRefusal> {
         let mut known = self.known(vendor, &target.address);
         known.probes = known.probes.wrapping_add(1);
-        let by_call_only =
-            known.unanswered >= PROBES_UNANSWERED && !known.probes.is_multiple_of(PROBE_RETRIED);
+        let by_call_only = target.is_reversed()
+            || known.unanswered >= PROBES_UNANSWERED && !known.probes.is_multiple_of(PROBE_RETRIED);
         let probed = if by_call_only {
             self.by_call(&target, 0, &mut known).await
         } else {

@@ -1,0 +1,192 @@
+//! Relays a chunk from one vendor to another that the first cannot connect to.
+//!
+//! The gateway reads only the chunk's header, to find the target. It streams the ciphertext one way and the reports the
+//! other way, so a relay holds no more than its HTTP/2 windows. The target checks the access token as for any chunk.
+//! It sees the gateway as the sender, so the gateway must refuse revoked vendors in its place.
+
+use super::agents::accepted;
+use super::{LANE_CHUNKS, NetworkAgents};
+use bytes::Bytes;
+use futures::{StreamExt as _, stream};
+use http::HeaderMap;
+use http_body::Frame;
+use http_body_util::{BodyExt as _, StreamBody};
+use prometheus::{IntCounter, Registry};
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::{Notify, mpsc};
+use tokio::time::timeout;
+use ullage_model::codec;
+use ullage_model::ids::VendorId;
+use ullage_model::units::stored_bytes;
+use ullage_model::wire::chunk::{ChunkHeader, ChunkRefusal};
+use ullage_model::wire::routes;
+use ullage_transport::api::{StreamRequest, StreamResponse, level_of, refusal, streamed};
+use ullage_transport::client::Answer;
+use ullage_transport::frame::{FrameReader, framed};
+use ullage_transport::identity::{Identity, Peer};
+
+/// Chunks that are relayed at a time, in total and for one sender.
+const RELAYS_MAX: usize = 64;
+const RELAYS_PER_SENDER: usize = 8;
+const HEADER_BYTES_MAX: usize = 64 * 1024;
+/// Bytes of the digest that follows a chunk.
+const DIGEST_BYTES: u64 = 32;
+/// How long the header may take to arrive and be accepted by the target.
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(30);
+/// A relay is aborted when no byte of the chunk has passed for this long. Reports do not count: a target could send them
+/// for ever.
+const STALL_TIMEOUT: Duration = Duration::from_secs(120);
+
+pub(super) struct Relay {
+    agents: NetworkAgents,
+    /// Relays in progress, by sender. No count is zero.
+    running: Mutex<BTreeMap<VendorId, usize>>,
+    relayed_bytes: IntCounter,
+}
+
+/// One of the [`RELAYS_MAX`] relays, until it is dropped.
+struct Slot {
+    relay: Arc<Relay>,
+    sender: VendorId,
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        let mut running = self.relay.running();
+        match running.get_mut(&self.sender) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => drop(running.remove(&self.sender)),
+        }
+    }
+}
+
+impl Relay {
+    pub(super) fn new(agents: NetworkAgents, registry: &Registry) -> prometheus::Result<Self> {
+        let relayed_bytes = IntCounter::new(
+            "ullage_gateway_relayed_bytes_total",
+            "Bytes of chunks relayed from one vendor to another.",
+        )?;
+        registry.register(Box::new(relayed_bytes.clone()))?;
+        Ok(Self {
+            agents,
+            running: Mutex::default(),
+            relayed_bytes,
+        })
+    }
+
+    fn running(&self) -> MutexGuard<'_, BTreeMap<VendorId, usize>> {
+        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Handles `CHUNK_PUT` from a vendor.
+    pub(super) async fn put(self: Arc<Self>, peer: Peer, request: StreamRequest) -> StreamResponse {
+        let level = level_of(request.headers());
+        let slot = match self.admit(peer) {
+            Ok(slot) => slot,
+            Err(refused) => return refusal(&refused, level),
+        };
+        let progress = Arc::new(Notify::new());
+        let opened = timeout(ACCEPT_TIMEOUT, self.open(request, Arc::clone(&progress))).await;
+        let late = |_| Err(link(&"the target did not accept the chunk in time"));
+        let reports = match opened.unwrap_or_else(late) {
+            Ok(reports) => reports,
+            Err(refused) => return refusal(&refused, level),
+        };
+        // A task of its own, so that the timeout also ends a relay whose sender does not read the response.
+        let (output, mut response) = mpsc::channel(1);
+        tokio::spawn(async move {
+            let stalled = async { while timeout(STALL_TIMEOUT, progress.notified()).await.is_ok() {} };
+            tokio::select! {
+                biased;
+                () = output.closed() => {}
+                () = pass_reports(reports, &output) => {}
+                () = stalled => tracing::debug!(sender = %slot.sender, "aborted a relayed chunk that made no progress"),
+            }
+            drop(slot);
+        });
+        streamed(stream::poll_fn(move |context| response.poll_recv(context)))
+    }
+
+    fn admit(self: &Arc<Self>, peer: Peer) -> Result<Slot, ChunkRefusal> {
+        let Peer::Known(Identity::Vendor(sender)) = peer else {
+            return Err(ChunkRefusal::Grant(format!("{peer} is not a vendor")));
+        };
+        match self.agents.port.is_revoked(sender) {
+            Some(false) => {}
+            Some(true) => return Err(ChunkRefusal::Grant(format!("{sender} is revoked"))),
+            None => return Err(link(&format!("the gateway does not know {sender} yet"))),
+        }
+        let mut running = self.running();
+        let of_sender = running.get(&sender).copied().unwrap_or(0);
+        if of_sender >= RELAYS_PER_SENDER || running.values().sum::<usize>() >= RELAYS_MAX {
+            return Err(ChunkRefusal::Overloaded);
+        }
+        running.insert(sender, of_sender + 1);
+        Ok(Slot {
+            relay: Arc::clone(self),
+            sender,
+        })
+    }
+
+    /// Starts the request to the target, and returns the body of its response.
+    async fn open(&self, request: StreamRequest, progress: Arc<Notify>) -> Result<Answer, ChunkRefusal> {
+        // The reports are passed on unread, so the target must encode them for the sender's format level.
+        let mut headers = HeaderMap::new();
+        headers.insert(routes::FORMAT_LEVEL, level_of(request.headers()).into());
+        let mut reader = FrameReader::new(request.into_body());
+        let encoded = reader
+            .message(HEADER_BYTES_MAX)
+            .await
+            .map_err(|error| link(&error))?;
+        let encoded = encoded.ok_or(ChunkRefusal::Cut)?;
+        let header: ChunkHeader =
+            codec::decode(&encoded).map_err(|error| ChunkRefusal::Header(error.to_string()))?;
+        let hop = header.route.first();
+        let hop = hop.ok_or_else(|| ChunkRefusal::Header("its route is empty".to_owned()))?;
+        if header.plaintext_bytes > ullage_model::limits::CHUNK_BYTES_MAX {
+            return Err(ChunkRefusal::Header("the chunk is too long".to_owned()));
+        }
+        let target = self.agents.known_target(hop.vendor, LANE_CHUNKS)?;
+        let relayed_bytes = self.relayed_bytes.clone();
+        let expected = stored_bytes(header.plaintext_bytes) + DIGEST_BYTES;
+        let data = stream::try_unfold((reader, expected), move |(mut reader, left)| {
+            let (progress, relayed_bytes) = (Arc::clone(&progress), relayed_bytes.clone());
+            async move {
+                let Some(data) = reader.data().await.map_err(io::Error::other)? else {
+                    return Ok::<_, io::Error>(None);
+                };
+                let left = left.checked_sub(data.len() as u64);
+                let left =
+                    left.ok_or_else(|| io::Error::other("the chunk is longer than its header says"))?;
+                progress.notify_one();
+                relayed_bytes.inc_by(data.len() as u64);
+                Ok(Some((data, (reader, left))))
+            }
+        });
+        let body = stream::iter([Ok(framed(&encoded))]).chain(data);
+        let body = StreamBody::new(body.map(|bytes| bytes.map(Frame::data))).boxed_unsync();
+        accepted(
+            self.agents
+                .client
+                .open(&target, routes::CHUNK_PUT, headers, body)
+                .await,
+        )
+        .await
+    }
+}
+
+async fn pass_reports(reports: Answer, output: &mpsc::Sender<io::Result<Bytes>>) {
+    let mut reports = reports.into_data_stream();
+    while let Some(bytes) = reports.next().await {
+        if output.send(bytes).await.is_err() {
+            return;
+        }
+    }
+}
+
+fn link(reason: &impl ToString) -> ChunkRefusal {
+    ChunkRefusal::Link(reason.to_string())
+}

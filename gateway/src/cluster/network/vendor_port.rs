@@ -1,0 +1,158 @@
+//! The port at which vendors connect to this gateway. Outbound-only vendors make reversed connections to it
+//! (`ullage_transport::reverse`), and any vendor may send it a chunk to relay (`relay.rs`).
+//!
+//! The port may be open to the internet. A connection that has not proved a vendor's identity is closed after
+//! [`HANDSHAKE_TIMEOUT`], and at most [`HANDSHAKES_MAX`] of them exist.
+
+use super::relay::Relay;
+use super::{LANE_CALLS, NetworkAgents};
+use crate::error::Error;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use prometheus::{IntGauge, Registry};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::time::Duration;
+use tokio_util::sync::CancellationToken;
+use ullage_model::fat::rows::VendorState;
+use ullage_model::ids::VendorId;
+use ullage_model::wire::metad::VendorInfo;
+use ullage_model::wire::outbound::LANES;
+use ullage_model::wire::routes;
+use ullage_transport::api::{Api, Route};
+use ullage_transport::client::Client;
+use ullage_transport::credentials::Credentials;
+use ullage_transport::identity::Callers;
+use ullage_transport::network::{Listener, Network};
+use ullage_transport::reverse::{self, Adopter, serve_port};
+use ullage_transport::server::ServerLimits;
+
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+const HANDSHAKES_MAX: usize = 512;
+/// Bytes of one relayed chunk that may arrive before the target takes them.
+const RELAY_WINDOW_BYTES: u32 = 2 * 1024 * 1024;
+/// How long relayed chunks may continue when the gateway stops. The leader orders an interrupted copy again.
+const DRAIN: Duration = Duration::from_secs(1);
+
+/// What the port and the calls to vendors share.
+#[derive(Debug, Default)]
+pub(super) struct PortState {
+    /// Set when the port is opened: the announced address, and the gauge of connected vendors.
+    open: OnceLock<(String, IntGauge)>,
+    /// Whether each known vendor is revoked.
+    revoked: RwLock<BTreeMap<VendorId, bool>>,
+}
+
+impl PortState {
+    pub(super) fn address(&self) -> Option<&str> {
+        self.open.get().map(|(address, _)| address.as_str())
+    }
+
+    /// `None` for a vendor that this gateway has not learned of yet.
+    pub(super) fn is_revoked(&self, vendor: VendorId) -> Option<bool> {
+        let revoked = self.revoked.read().unwrap_or_else(PoisonError::into_inner);
+        revoked.get(&vendor).copied()
+    }
+
+    /// Records which vendors are revoked, and closes their connections.
+    pub(super) fn learn(&self, vendors: &[VendorInfo], client: &Client) {
+        let Some((_, connected)) = self.open.get() else {
+            return;
+        };
+        let rows = || vendors.iter().map(|info| &info.row);
+        let revoked = rows().map(|row| (row.vendor, row.state == VendorState::Revoked));
+        *self.revoked.write().unwrap_or_else(PoisonError::into_inner) = revoked.collect();
+        for row in rows().filter(|row| row.state == VendorState::Revoked) {
+            for lane in 0..LANES {
+                client.disconnect(&reverse::target(row.vendor, lane));
+            }
+        }
+        let count = rows().filter(|row| client.is_connected(&reverse::target(row.vendor, LANE_CALLS)));
+        connected.set(i64::try_from(count.count()).unwrap_or(i64::MAX));
+    }
+}
+
+/// A vendor port that is bound but not served yet.
+pub(crate) struct VendorPort {
+    listener: Box<dyn Listener>,
+    agents: NetworkAgents,
+    relay: Arc<Relay>,
+}
+
+impl fmt::Debug for VendorPort {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("VendorPort").field(&self.listener).finish()
+    }
+}
+
+impl VendorPort {
+    /// Binds `listen`. From now on `agents` announces `advertise`, or the bound address if that is empty.
+    pub(crate) async fn open(
+        agents: NetworkAgents,
+        network: &dyn Network,
+        listen: &str,
+        advertise: &str,
+        registry: &Registry,
+    ) -> Result<Self, Error> {
+        let cannot_listen =
+            |error| Error::Config(format!("vendor_listen = {listen}: cannot listen there: {error}"));
+        let listener = network.listen(listen).await.map_err(cannot_listen)?;
+        let advertise = match advertise {
+            "" => listener.local_address().map_err(cannot_listen)?.to_string(),
+            advertise => advertise.to_owned(),
+        };
+        let bad_metric = |error: prometheus::Error| Error::Config(error.to_string());
+        let connected = IntGauge::new(
+            "ullage_gateway_vendors_connected",
+            "Outbound-only vendors that are connected to this gateway.",
+        )
+        .map_err(bad_metric)?;
+        registry
+            .register(Box::new(connected.clone()))
+            .map_err(bad_metric)?;
+        let relay = Relay::new(agents.clone(), registry).map_err(bad_metric)?;
+        tracing::info!(listen, advertise, "the gateway accepts connections from vendors");
+        agents.port.open.get_or_init(|| (advertise, connected));
+        Ok(Self {
+            listener,
+            agents,
+            relay: Arc::new(relay),
+        })
+    }
+
+    /// Serves until `stop`.
+    pub(crate) fn serve(self, credentials: Credentials, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        let route = Route {
+            path: routes::CHUNK_PUT,
+            callers: Callers::VENDOR,
+            body_bytes: 0,
+        };
+        let api = Api::new(self.relay).stream(route, |relay: Arc<Relay>, peer, request| {
+            relay.put(peer, request).boxed()
+        });
+        let limits = ServerLimits {
+            handshakes: HANDSHAKES_MAX,
+            handshake: HANDSHAKE_TIMEOUT,
+            anonymous: 0,
+            stream_window_bytes: RELAY_WINDOW_BYTES,
+            drain: DRAIN,
+            ..ServerLimits::default()
+        };
+        let port = self.agents.port;
+        let adopter = Adopter {
+            client: self.agents.client,
+            // A vendor that has just joined may connect before this gateway knows it.
+            admits: Box::new(move |vendor| port.is_revoked(vendor) != Some(true)),
+        };
+        serve_port(
+            self.listener,
+            credentials,
+            api.into_router(),
+            limits,
+            adopter,
+            stop,
+        )
+        .boxed()
+    }
+}

@@ -1,0 +1,94 @@
+//! Connections that the other end has made ([`crate::reverse`]). The pool cannot replace them, so it keeps them while
+//! they are idle, and a call that finds none waits briefly for one to arrive.
+
+use super::{AGE, Hold, Pool};
+use crate::client::{Client, Target};
+use crate::network::BoxStream;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
+use ullage_model::wire::outbound::OUTBOUND_ONLY_ADDRESS;
+
+/// How long a call waits for a vendor to connect.
+const RECONNECT_WAIT: Duration = Duration::from_secs(2);
+/// Calls wait at least until the port has been open for this long: vendors must first learn of it from the leader.
+const STARTUP_WAIT: Duration = Duration::from_secs(8);
+
+impl Target {
+    /// Whether calls go over a connection that the other end has made.
+    #[must_use]
+    pub fn is_reversed(&self) -> bool {
+        self.address == OUTBOUND_ONLY_ADDRESS
+    }
+}
+
+impl Client {
+    /// Records that a port for reversed connections has just been opened.
+    pub(crate) fn expect_reversed_connections(&self) {
+        self.pool.port_opened.get_or_init(Instant::now);
+    }
+
+    /// Performs the handshakes on `stream`. If they prove the identity that `target` expects, the connection replaces the
+    /// previous one, which may be dead because the vendor's address has changed. Calls on the previous one continue.
+    pub(crate) async fn adopt(&self, target: Target, stream: BoxStream) -> Result<(), String> {
+        // Anyone can claim any ID, so nothing is stored for it before the handshake has succeeded.
+        let link = self.pool.links.known(&target).unwrap_or_default();
+        let connected = self.pool.handshake(&target, stream, Arc::clone(&link)).await?;
+        self.pool.links.remember(&target, link);
+        let entered = self.pool.enter(target, Ok(connected));
+        self.pool.freed.notify_waiters();
+        entered.map_err(|reason| reason.to_string())
+    }
+
+    /// Whether there is a connection to `target`.
+    #[must_use]
+    pub fn is_connected(&self, target: &Target) -> bool {
+        let lines = self.pool.lines();
+        let mut open = lines.get(target).into_iter().flat_map(|line| &line.open);
+        open.any(|connection| !connection.usage.lock().closed)
+    }
+
+    /// Closes the connections to `target` as soon as their calls have ended.
+    pub fn disconnect(&self, target: &Target) {
+        self.pool.lines().remove(target);
+    }
+}
+
+impl Pool {
+    /// Like [`Pool::hold`], for a target that cannot be dialled.
+    pub(super) async fn hold_reversed(self: &Arc<Self>, target: &Target) -> Result<Hold, String> {
+        let mut deadline = None;
+        loop {
+            let mut changed = pin!(self.freed.notified());
+            changed.as_mut().enable();
+            match self.place_reversed(target) {
+                Some(Some(hold)) => return Ok(hold),
+                Some(None) => changed.await,
+                None => {
+                    let deadline = *deadline.get_or_insert_with(|| self.reconnect_deadline());
+                    if Instant::now() >= deadline || timeout_at(deadline, changed).await.is_err() {
+                        return Err("the vendor has no connection to this gateway".to_owned());
+                    }
+                }
+            }
+        }
+    }
+
+    /// `None` without a connection, and `Some(None)` if the connection has no free stream.
+    #[expect(clippy::option_option, reason = "used in one place")]
+    fn place_reversed(self: &Arc<Self>, target: &Target) -> Option<Option<Hold>> {
+        let mut lines = self.lines();
+        let open = &mut lines.get_mut(target)?.open;
+        open.retain(|connection| !connection.usage.lock().closed && connection.since.elapsed() < AGE);
+        let connection = open.last()?;
+        let has_room = connection.usage.streams() < self.limits.streams_per_connection;
+        Some(has_room.then(|| Hold::on(connection, self)))
+    }
+
+    fn reconnect_deadline(&self) -> Instant {
+        let now = Instant::now();
+        let opened = self.port_opened.get();
+        opened.map_or(now, |opened| (now + RECONNECT_WAIT).max(*opened + STARTUP_WAIT))
+    }
+}

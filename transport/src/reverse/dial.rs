@@ -1,0 +1,247 @@
+//! The vendor's side: a [`Listener`] whose connections it makes itself, one per gateway and lane.
+//!
+//! The server that takes them pings each idle connection, which keeps the NAT mapping alive and closes the connection
+//! if the mapping or the public address has changed. A closed connection is made again after a random pause.
+//!
+//! A gateway that leaves the list is no longer dialled, but its connections stay open. So it does no harm that a new
+//! leader's list is incomplete for a few seconds.
+
+use super::preamble;
+use crate::credentials::Credentials;
+use crate::identity::Identity;
+use crate::network::{BoxStream, Listener, Network};
+use futures::future::BoxFuture;
+use prometheus::IntGauge;
+use std::collections::BTreeSet;
+use std::fmt;
+use std::io::{self, IoSlice};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+use ullage_model::wire::outbound::LANES;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause before a new attempt doubles from the first value to the second. Up to half of it is taken off at random.
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// A connection that lasted this long was accepted by the gateway: no handshake may take as long.
+const STABLE_AFTER: Duration = Duration::from_secs(15);
+/// A connection is replaced at this age, well before the gateway stops using it. The replacement presents the current
+/// certificate. The gateway closes the old connection when its requests have finished.
+const REPLACE_AFTER: Duration = Duration::from_secs(6 * 3600);
+/// How often a connection is checked for its age and for a change of the vendor's ID.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// Reported where the peer's address is not known, and as the local address.
+const NO_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
+
+/// What a [`Dialer`] needs.
+pub struct DialerParts {
+    /// The network.
+    pub network: Arc<dyn Network>,
+    /// The vendor's credentials, which name it.
+    pub credentials: Credentials,
+    /// The addresses of the gateways' vendor ports.
+    pub gateways: watch::Receiver<Vec<String>>,
+    /// Returns random numbers, for jitter.
+    pub random: Box<dyn Fn() -> u64 + Send + Sync>,
+    /// Counts the open connections.
+    pub open: IntGauge,
+}
+
+/// Keeps connections to the gateways until it is dropped. [`crate::server::serve`] serves on them.
+pub struct Dialer {
+    connections: mpsc::Receiver<(BoxStream, SocketAddr)>,
+    _task: JoinSet<()>,
+}
+
+impl Dialer {
+    /// Starts dialling.
+    #[must_use]
+    pub fn start(parts: DialerParts) -> Self {
+        let (made, connections) = mpsc::channel(1);
+        let mut task = JoinSet::new();
+        task.spawn(follow_gateways(Arc::new(Dialing { parts, made })));
+        Self {
+            connections,
+            _task: task,
+        }
+    }
+}
+
+impl fmt::Debug for Dialer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Dialer").finish_non_exhaustive()
+    }
+}
+
+impl Listener for Dialer {
+    fn accept(&mut self) -> BoxFuture<'_, io::Result<(BoxStream, SocketAddr)>> {
+        Box::pin(async move {
+            let connection = self.connections.recv().await;
+            connection.ok_or_else(|| io::Error::other("the task that connects to gateways has ended"))
+        })
+    }
+
+    fn local_address(&self) -> io::Result<SocketAddr> {
+        Ok(NO_ADDRESS)
+    }
+}
+
+struct Dialing {
+    parts: DialerParts,
+    made: mpsc::Sender<(BoxStream, SocketAddr)>,
+}
+
+/// Runs one task for each lane of each listed gateway.
+async fn follow_gateways(dialing: Arc<Dialing>) {
+    let mut gateways = dialing.parts.gateways.clone();
+    let mut running = BTreeSet::new();
+    let mut tasks = JoinSet::new();
+    loop {
+        let listed = gateways.borrow_and_update().clone();
+        for address in listed {
+            for lane in 0..LANES {
+                if running.insert((address.clone(), lane)) {
+                    let (dialing, address) = (Arc::clone(&dialing), address.clone());
+                    tasks.spawn(async move {
+                        dialing.keep_connected(&address, lane).await;
+                        (address, lane)
+                    });
+                }
+            }
+        }
+        tokio::select! {
+            biased;
+            Some(Ok(ended)) = tasks.join_next() => {
+                running.remove(&ended);
+            }
+            Ok(()) = gateways.changed() => {}
+            else => return,
+        }
+    }
+}
+
+impl Dialing {
+    /// Returns when there is no connection and `address` is no longer listed.
+    async fn keep_connected(&self, address: &str, lane: u8) {
+        let mut pause = PAUSE_MIN;
+        while self.is_listed(address) {
+            let started = Instant::now();
+            let outcome = self.connect_and_wait(address, lane).await;
+            if outcome.is_ok() && started.elapsed() >= STABLE_AFTER {
+                pause = PAUSE_MIN;
+            }
+            let longer = (pause * 2).min(PAUSE_MAX);
+            // Once per outage and gateway: when the pause reaches its maximum.
+            if lane == 0 && pause < PAUSE_MAX && longer == PAUSE_MAX {
+                let error = outcome.err().map(|error| error.to_string());
+                let error = error.as_deref().unwrap_or("the gateway closes the connection");
+                tracing::warn!(
+                    address,
+                    error,
+                    "cannot connect to a gateway's vendor port; retrying"
+                );
+            }
+            let [jitter, ..] = (self.parts.random)().to_le_bytes();
+            sleep(pause.saturating_sub(pause * u32::from(jitter) / 512)).await;
+            pause = longer;
+        }
+    }
+
+    fn is_listed(&self, address: &str) -> bool {
+        let gateways = self.parts.gateways.borrow();
+        gateways.iter().any(|listed| listed == address)
+    }
+
+    /// Makes one connection, and waits until it has closed or must be replaced.
+    async fn connect_and_wait(&self, address: &str, lane: u8) -> io::Result<()> {
+        let identity = self.parts.credentials.identity();
+        let Some(Identity::Vendor(vendor)) = identity else {
+            return Err(io::Error::other("this process has no vendor certificate"));
+        };
+        let connect = async {
+            let mut stream = self.parts.network.connect(address).await?;
+            stream.write_all(&preamble(vendor, lane)).await?;
+            stream.flush().await?;
+            Ok::<_, io::Error>(stream)
+        };
+        let stream = timeout(CONNECT_TIMEOUT, connect).await??;
+        let (alive, closed) = oneshot::channel();
+        self.parts.open.inc();
+        let stream: BoxStream = Box::new(Tracked {
+            stream,
+            open: self.parts.open.clone(),
+            _alive: alive,
+        });
+        let peer = address.parse().unwrap_or(NO_ADDRESS);
+        let sent = self.made.send((stream, peer)).await;
+        sent.map_err(|_| io::Error::other("the server has stopped"))?;
+        let replace_at = Instant::now() + REPLACE_AFTER;
+        let outdated = async {
+            while Instant::now() < replace_at && self.parts.credentials.identity() == identity {
+                sleep(CHECK_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            _ = closed => tracing::debug!(address, lane, "a connection to a gateway has closed"),
+            () = outdated => {}
+        }
+        Ok(())
+    }
+}
+
+/// A connection that reports when it is dropped.
+struct Tracked {
+    stream: BoxStream,
+    open: IntGauge,
+    _alive: oneshot::Sender<()>,
+}
+
+impl Drop for Tracked {
+    fn drop(&mut self) {
+        self.open.dec();
+    }
+}
+
+impl AsyncRead for Tracked {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_read(cx, into)
+    }
+}
+
+impl AsyncWrite for Tracked {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, from: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, from)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        from: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(cx, from)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+}

@@ -1,0 +1,45 @@
+//! Reversed connections, for vendors that cannot accept connections.
+//!
+//! The vendor connects to a gateway's vendor port and sends a preamble with its ID and a lane. Then the roles swap: the
+//! gateway is the TLS and HTTP/2 client on that socket, and the vendor serves its usual routes. The preamble is only a
+//! claim. The gateway uses the connection after the vendor's certificate has proved it.
+//!
+//! [`Dialer`] is the vendor's side, and [`serve_port`] the gateway's. The port also serves ordinary TLS clients, which it
+//! recognises by their first byte.
+
+mod dial;
+mod port;
+
+pub use dial::{Dialer, DialerParts};
+pub use port::{Adopter, serve_port};
+
+use crate::client::Target;
+use crate::identity::{Expect, Identity};
+use ullage_model::ids::VendorId;
+use ullage_model::wire::outbound::{LANES, OUTBOUND_ONLY_ADDRESS};
+
+/// Starts a preamble. The last byte is its version. A TLS connection starts with 0x16 instead.
+const MAGIC: [u8; 8] = *b"ULLAGEv1";
+const PREAMBLE_BYTES: usize = 17;
+
+/// The target of calls over the connection that `vendor` has made for `lane`.
+#[must_use]
+pub fn target(vendor: VendorId, lane: u8) -> Target {
+    Target {
+        address: OUTBOUND_ONLY_ADDRESS.to_owned(),
+        expect: Expect::Exactly(Identity::Vendor(vendor)),
+        lane,
+    }
+}
+
+/// The first bytes of a reversed connection: `ULLAGEv1`, the vendor's ID (big-endian) and the lane.
+#[must_use]
+pub fn preamble(vendor: VendorId, lane: u8) -> Vec<u8> {
+    [&MAGIC[..], &vendor.0.to_be_bytes(), &[lane]].concat()
+}
+
+fn parse_preamble(bytes: &[u8; PREAMBLE_BYTES]) -> Option<(VendorId, u8)> {
+    let (&lane, vendor) = bytes.strip_prefix(&MAGIC)?.split_last()?;
+    let vendor = VendorId(u64::from_be_bytes(vendor.try_into().ok()?));
+    (lane < LANES).then_some((vendor, lane))
+}

@@ -1,0 +1,116 @@
+//! How a chunk gets to another vendor: directly at its address, or relayed by a gateway's vendor port.
+//!
+//! A gateway relays to vendors that have no address because they are outbound-only, and to vendors whose address this
+//! agent cannot reach, such as one in the cluster's private network.
+
+use crate::sync::{Shared, lock};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
+use ullage_model::ids::VendorId;
+use ullage_model::wire::chunk::ChunkRefusal;
+use ullage_model::wire::outbound::OUTBOUND_ONLY_ADDRESS;
+use ullage_transport::client::Target;
+use ullage_transport::identity::{Expect, Identity};
+
+/// How long a vendor's address is waited for: two heartbeats.
+const ADDRESS_WAIT: Duration = Duration::from_secs(2);
+/// How long any route is waited for. A new leader needs a few seconds to learn the gateways' ports.
+const ROUTE_WAIT: Duration = Duration::from_secs(4);
+/// For this long after a failure, a route is tried after the others.
+const AVOID_FOR: Duration = Duration::from_secs(60);
+/// Routes that are tried for one copy.
+const ROUTES_MAX: usize = 3;
+/// Connections for chunks are shared with nothing else.
+const LANE: u8 = 0;
+
+#[derive(Default)]
+pub(super) struct Routes {
+    vendors: watch::Sender<BTreeMap<VendorId, String>>,
+    gateways: watch::Sender<Vec<String>>,
+    /// When each route last failed, by its destination and the address that was called.
+    failures: Shared<BTreeMap<(VendorId, String), Instant>>,
+    /// Spreads relayed copies over the gateways.
+    turn: AtomicUsize,
+}
+
+impl Routes {
+    pub(super) fn learn_vendors(&self, addresses: &[(VendorId, String)]) {
+        let addresses = addresses
+            .iter()
+            .filter(|(_, address)| address != OUTBOUND_ONLY_ADDRESS);
+        self.vendors.send_replace(addresses.cloned().collect());
+    }
+
+    pub(super) fn learn_gateways(&self, addresses: Vec<String>) {
+        if *self.gateways.borrow() != addresses {
+            self.gateways.send_replace(addresses);
+        }
+    }
+
+    pub(super) fn gateways(&self) -> watch::Receiver<Vec<String>> {
+        self.gateways.subscribe()
+    }
+
+    /// The direct route. A gateway may learn of a new vendor before this agent does, so this waits briefly.
+    pub(super) async fn direct(&self, vendor: VendorId) -> Result<Target, ChunkRefusal> {
+        // After a timeout there is no address, which is reported below.
+        let _ = timeout(ADDRESS_WAIT, self.address_is_known(vendor)).await;
+        let unknown = || ChunkRefusal::Link(format!("the address of {vendor} is not known"));
+        self.direct_now(vendor).ok_or_else(unknown)
+    }
+
+    /// The route to try last, and those to try before it, in order.
+    pub(super) async fn all(&self, vendor: VendorId) -> Result<(Target, Vec<Target>), ChunkRefusal> {
+        let mut gateways = self.gateways();
+        let any_gateway = async { gateways.wait_for(|known| !known.is_empty()).await.is_ok() };
+        tokio::select! {
+            biased;
+            () = self.address_is_known(vendor) => {}
+            _ = timeout(ROUTE_WAIT, any_gateway) => {}
+        }
+        let mut gateways = self.gateways.borrow().clone();
+        let first = self
+            .turn
+            .fetch_add(1, Ordering::Relaxed)
+            .checked_rem(gateways.len());
+        gateways.rotate_left(first.unwrap_or(0));
+        let relayed = gateways.into_iter().map(|address| Target {
+            address,
+            expect: Expect::AnyGateway,
+            lane: LANE,
+        });
+        let mut routes: Vec<Target> = self.direct_now(vendor).into_iter().chain(relayed).collect();
+        let mut failures = lock(&self.failures);
+        failures.retain(|_, at| at.elapsed() < AVOID_FOR);
+        routes.sort_by_key(|route| failures.get(&(vendor, route.address.clone())).copied());
+        routes.truncate(ROUTES_MAX);
+        let last = routes.pop().ok_or_else(|| {
+            ChunkRefusal::Link(format!(
+                "the address of {vendor} is not known, and no gateway has vendor_listen to relay the chunk"
+            ))
+        })?;
+        Ok((last, routes))
+    }
+
+    /// Records that `route` did not lead to `vendor`.
+    pub(super) fn failed(&self, vendor: VendorId, route: &Target) {
+        lock(&self.failures).insert((vendor, route.address.clone()), Instant::now());
+    }
+
+    async fn address_is_known(&self, vendor: VendorId) {
+        let mut vendors = self.vendors.subscribe();
+        // This cannot fail: `self` holds the sender.
+        let _ = vendors.wait_for(|known| known.contains_key(&vendor)).await;
+    }
+
+    fn direct_now(&self, vendor: VendorId) -> Option<Target> {
+        Some(Target {
+            address: self.vendors.borrow().get(&vendor)?.clone(),
+            expect: Expect::Exactly(Identity::Vendor(vendor)),
+            lane: LANE,
+        })
+    }
+}
