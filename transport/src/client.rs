@@ -179,7 +179,13 @@ impl Client {
     /// What should be added to a timeout for `target` because of the link to it; zero on a local network.
     #[must_use]
     pub fn allowance(&self, target: &Target) -> Duration {
-        self.pool.links.of(target).allowance()
+        self.allowance_for(target, 0)
+    }
+
+    /// [`Client::allowance`] for a request of `bytes`.
+    #[must_use]
+    pub fn allowance_for(&self, target: &Target, bytes: usize) -> Duration {
+        self.pool.links.of(target).allowance_for(bytes)
     }
 
     /// One message there, one back, within `deadline` (connecting included). The counterpart of
@@ -298,7 +304,7 @@ impl Client {
             }
             given = needed;
             if self.extends_deadlines {
-                needed = deadline.saturating_add(self.pool.links.of(target).allowance_for(bytes));
+                needed = deadline.saturating_add(self.allowance_for(target, bytes));
             }
             if needed <= given {
                 return Err(given);

@@ -53,6 +53,23 @@ impl MetadNodes {
         self.addresses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// How much longer than on a local network a request of `bytes` may take. Any node may be called next, so this is the
+    /// largest allowance among them.
+    #[must_use]
+    pub fn allowance(&self, bytes: usize) -> Duration {
+        let known = self.addresses().known().to_vec();
+        let allowance = |address| self.client.allowance_for(&self.target(address), bytes);
+        known.into_iter().map(allowance).max().unwrap_or_default()
+    }
+
+    fn target(&self, address: String) -> Target {
+        Target {
+            address,
+            expect: Expect::AnyMetad,
+            lane: self.lane,
+        }
+    }
+
     /// Asks one node after the other, as the policy says, for `patience` at most.
     ///
     /// # Errors
@@ -82,11 +99,7 @@ impl MetadNodes {
             if after_ms > 0 {
                 tokio::time::sleep(Duration::from_millis(after_ms)).await;
             }
-            let target = Target {
-                address,
-                expect: Expect::AnyMetad,
-                lane: self.lane,
-            };
+            let target = self.target(address);
             let within = Duration::from_millis(within_ms);
             let failure = match self.client.call(&target, path, request, within).await {
                 Ok(answer) => {

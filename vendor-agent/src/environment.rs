@@ -128,6 +128,10 @@ pub trait MetadClient: Send + Sync + 'static {
     fn compare(&self, request: CompareRequest) -> BoxFuture<'_, Result<CompareReply, MetadError>>;
     /// Offers quarantined copies of chunks that lack some, and asks which these are.
     fn offer(&self, request: OfferRequest) -> BoxFuture<'_, Result<OfferReply, MetadError>>;
+    /// How much longer than on a local network a heartbeat may take now.
+    fn allowance(&self) -> std::time::Duration {
+        std::time::Duration::ZERO
+    }
     /// Learns where the metadata nodes are now. Nothing to implementations that have no addresses.
     fn learn(&self, addresses: &[String]) {
         let _ = addresses;

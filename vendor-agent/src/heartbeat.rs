@@ -22,12 +22,13 @@ use ullage_model::wire::agent::{
     CommandOutcome, DamagedCopy, DeviceReport, DeviceState, ERASED_CONTEXT, ErasedList, Heartbeat,
     HeartbeatReply, RegisterRequest,
 };
+use ullage_model::wire::line::LineReport;
 
 /// Damaged copies in one report; beyond that the rest is found again.
 pub(crate) const DAMAGED_MAX: usize = 1024;
 /// Outcomes waiting to be told; beyond that no new erase order is begun.
 const OUTCOMES_MAX: usize = 256;
-/// How long an answer may take.
+/// How long an answer may take on a local network.
 const ANSWER_TIME: Duration = Duration::from_secs(10);
 /// Between two reports, however much there is to say.
 const REPORT_PAUSE: Duration = Duration::from_millis(2);
@@ -149,6 +150,11 @@ impl Agent {
         })
     }
 
+    /// How long a response may take. The line can become slower meanwhile, so its allowance counts twice.
+    fn answer_time(&self) -> Duration {
+        ANSWER_TIME + 2 * self.metad.allowance()
+    }
+
     async fn register(self: &Arc<Self>) -> Result<(), AgentError> {
         loop {
             let agent = Arc::clone(self);
@@ -159,7 +165,7 @@ impl Agent {
                 characteristics: self.config.characteristics(),
                 devices,
             };
-            match timeout(ANSWER_TIME, self.metad.register(request)).await {
+            match timeout(self.answer_time(), self.metad.register(request)).await {
                 Ok(Ok(reply)) => {
                     let agent = Arc::clone(self);
                     self.workers
@@ -199,7 +205,7 @@ impl Agent {
             let Ok((told, heartbeat)) = self.workers.blocking(move || agent.heartbeat(vendor)).await else {
                 return;
             };
-            let pause = match timeout(ANSWER_TIME, self.metad.heartbeat(heartbeat)).await {
+            let pause = match timeout(self.answer_time(), self.metad.heartbeat(heartbeat)).await {
                 Ok(Ok(reply)) => {
                     answered = true;
                     self.standing.known();
@@ -294,6 +300,10 @@ impl Agent {
                 audits: Some(self.audits.answers()),
                 disks: self.devices.disks(),
                 scrubs: self.urgent_scrubs.report(self.config.urgent_scrub_rate),
+                line: LineReport {
+                    allowance_ms: u64::try_from(self.metad.allowance().as_millis()).unwrap_or(u64::MAX),
+                    sending: self.sending.progress(),
+                },
                 traffic: Default::default(),
             },
         )

@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 use ullage_model::wire::agent::Leave;
 
-/// Without an answer for so long, there is no leader to ask.
+/// Without an answer for so long on a local network, there is no leader to ask.
 const UNANSWERED: Duration = Duration::from_secs(4);
 
 /// The question whether this vendor may end, and the last answer to it.
@@ -46,7 +46,8 @@ impl Agent {
         self.kick();
         let mut said = None;
         loop {
-            let waits = until.min(Instant::now() + UNANSWERED);
+            // A heartbeat may be under way already, and only the next one asks.
+            let waits = until.min(Instant::now() + UNANSWERED + 2 * self.metad.allowance());
             if timeout_at(waits, self.leaving.answered.notified()).await.is_err() {
                 let over = Instant::now() >= until;
                 let reason = if over { "no longer" } else { "no leader answers" };

@@ -2,7 +2,7 @@
 //! ordinary intake. Nobody waits for them: clients' chunks and reads go first.
 
 use crate::agent::Agent;
-use crate::environment::ChunkParts;
+use crate::environment::{ChunkParts, HopReports};
 use crate::sync::{Shared, lock};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
@@ -10,9 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 use ullage_model::ids::{CopyId, Digest, LeaseId, VendorId};
+use ullage_model::units::stored_bytes;
 use ullage_model::wire::chunk::{ChunkPart, ChunkRefusal, HopReport, SignedReceipts};
+use ullage_model::wire::line::{MOVE_STALL_TIMEOUT, MOVE_STEP_BYTES, SendProgress};
 use ullage_model::wire::upkeep::{SendOrder, Sent};
 
 /// Copies sent at the same time while no client is here.
@@ -47,6 +49,8 @@ struct Inner {
     waiting: BTreeMap<Key, SendOrder>,
     /// Under way, or done and not told yet.
     begun: BTreeSet<Key>,
+    /// Under way, with the bytes that the target has received.
+    progress: BTreeMap<Key, u64>,
     /// To be told, oldest first.
     outcomes: Vec<Sent>,
 }
@@ -69,6 +73,51 @@ impl Sending {
     /// What is to be told.
     pub(crate) fn outcomes(&self) -> Vec<Sent> {
         lock(&self.inner).outcomes.clone()
+    }
+
+    /// How far the moves under way have come.
+    pub(crate) fn progress(&self) -> Vec<SendProgress> {
+        let report = |(&(copy, to, lease), &received_bytes): (&Key, &u64)| SendProgress {
+            copy,
+            to,
+            lease,
+            received_bytes,
+        };
+        lock(&self.inner).progress.iter().map(report).collect()
+    }
+
+    /// Waits for the outcome of the move `key` of `length` stored bytes, for as long as its target reports progress.
+    async fn outcome(
+        &self,
+        key: Key,
+        length: u64,
+        mut reports: HopReports,
+    ) -> Result<SignedReceipts, ChunkRefusal> {
+        let (to, mut step_bytes, mut step_at) = (key.1, 0, Instant::now());
+        loop {
+            let Ok(report) = timeout_at(step_at + MOVE_STALL_TIMEOUT, reports.next()).await else {
+                let waited = MOVE_STALL_TIMEOUT.as_secs();
+                return Err(ChunkRefusal::Link(format!(
+                    "the move to {to} made no progress for {waited} s"
+                )));
+            };
+            match report {
+                Some(HopReport::Stored { vendor, receipts }) if vendor == to => return Ok(receipts),
+                Some(HopReport::Failed { vendor, refusal, .. }) if vendor == to => return Err(refusal),
+                Some(HopReport::Progress {
+                    vendor,
+                    received_bytes,
+                }) if vendor == to => {
+                    let bytes = received_bytes.min(length);
+                    lock(&self.inner).progress.insert(key, bytes);
+                    if bytes >= step_bytes + MOVE_STEP_BYTES {
+                        (step_bytes, step_at) = (bytes, Instant::now());
+                    }
+                }
+                Some(_) => {}
+                None => return Err(ChunkRefusal::Link("the target ended without a report".to_owned())),
+            }
+        }
     }
 
     /// The first `number` outcomes were heard.
@@ -98,6 +147,7 @@ impl Sending {
         let mut inner = lock(&self.inner);
         let (key, order) = inner.waiting.pop_first()?;
         inner.begun.insert(key);
+        inner.progress.insert(key, 0);
         Some(order)
     }
 }
@@ -127,7 +177,10 @@ impl Agent {
             tokio::select! {
                 biased;
                 Some(sent) = under_way.next(), if !under_way.is_empty() => {
-                    lock(&self.sending.inner).outcomes.push(sent);
+                    let mut inner = lock(&self.sending.inner);
+                    inner.progress.remove(&(sent.copy, sent.to, sent.lease));
+                    inner.outcomes.push(sent);
+                    drop(inner);
                     self.report.notify_one();
                 }
                 () = self.sending.work.notified() => {}
@@ -139,7 +192,7 @@ impl Agent {
         let begun = Instant::now();
         let (copy, hop) = (order.copy, order.header.route.first());
         let (to, lease) = hop.map_or_else(Default::default, |hop| (hop.vendor, hop.lease));
-        let result = self.send_through(order, to).await;
+        let result = self.send_through(order, (copy, to, lease)).await;
         let outcome = if result.is_ok() { "sent" } else { "failed" };
         self.metrics.copies_sent.with_label_values(&[outcome]).inc();
         self.rest_for_clients(begun).await;
@@ -154,7 +207,7 @@ impl Agent {
     async fn send_through(
         self: &Arc<Self>,
         order: SendOrder,
-        to: VendorId,
+        key: Key,
     ) -> Result<SignedReceipts, ChunkRefusal> {
         // What was wrong with the copy itself, which reaches the other side as an end too early.
         let fault = Arc::new(Shared::default());
@@ -166,17 +219,10 @@ impl Agent {
             }
             parts => parts?,
         };
-        let mut reports = self.peers.move_chunk(to, order.header, parts).await;
-        while let Some(report) = reports.next().await {
-            match report {
-                HopReport::Stored { vendor, receipts } if vendor == to => return Ok(receipts),
-                HopReport::Failed { vendor, refusal, .. } if vendor == to => {
-                    return Err(lock(&fault).take().unwrap_or(refusal));
-                }
-                HopReport::Stored { .. } | HopReport::Failed { .. } | HopReport::Progress { .. } => {}
-            }
-        }
-        Err(ChunkRefusal::Link("the target ended without a report".to_owned()))
+        let length = stored_bytes(order.header.plaintext_bytes);
+        let reports = self.peers.move_chunk(key.1, order.header, parts).await;
+        let outcome = self.sending.outcome(key, length, reports).await;
+        outcome.map_err(|refusal| lock(&fault).take().unwrap_or(refusal))
     }
 
     /// The stored bytes of a copy, each frame verified, and their digest, if it is `expected`. Why they ended too early goes to
@@ -213,5 +259,36 @@ impl Agent {
             }
         });
         Ok(parts.boxed())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ChunkRefusal, CopyId, Duration, HopReport, Instant, LeaseId, Sending, VendorId, sleep};
+    use futures::StreamExt as _;
+
+    /// The seconds until a move of 1 MiB is aborted, if its target reports `bytes_per_s` forever.
+    async fn aborted_after(bytes_per_s: u64) -> u64 {
+        let (sending, vendor, began) = (Sending::default(), VendorId(2), Instant::now());
+        let reports = futures::stream::iter(1..).then(move |second: u64| async move {
+            sleep(Duration::from_secs(1)).await;
+            let received_bytes = second * bytes_per_s;
+            HopReport::Progress {
+                vendor,
+                received_bytes,
+            }
+        });
+        let key = (CopyId::default(), vendor, LeaseId(1));
+        let outcome = sending.outcome(key, 1 << 20, reports.boxed()).await;
+        assert!(matches!(outcome, Err(ChunkRefusal::Link(_))));
+        assert!(sending.progress()[0].received_bytes > 0);
+        began.elapsed().as_secs()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_move_is_aborted_only_when_real_progress_stops() {
+        assert_eq!(aborted_after(4096).await, 256 + 120);
+        assert_eq!(aborted_after(10).await, 120);
+        assert_eq!(aborted_after(1 << 30).await, 121);
     }
 }

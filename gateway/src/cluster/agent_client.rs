@@ -58,7 +58,12 @@ pub trait AgentClient: Send + Sync + fmt::Debug {
     /// What a sign of life said of all vendors: where they are, among other things.
     fn learn(&self, _vendors: &[VendorInfo]) {}
 
-    /// Checks that `to` responds to a request within `timeout`, and returns the reason if it does not. `None` if the
+    /// How much longer than on a local network a request to `to` may take, by the measured round trip.
+    fn allowance(&self, _to: VendorId) -> Duration {
+        Duration::ZERO
+    }
+
+    /// Checks that `to` responds within `timeout` plus its allowance, and returns the reason if it does not. `None` if the
     /// vendor is not reached over a network.
     fn ping(&self, _to: VendorId, _timeout: Duration) -> Option<BoxFuture<'static, Result<(), String>>> {
         None

@@ -81,9 +81,10 @@ async fn check(engine: &Engine, results: &Mutex<Results>, vendor: VendorId, addr
     };
     let started = Instant::now();
     let result = if has_recent_transfer() { Ok(()) } else { ping.await };
+    let timeout = CHECK_TIMEOUT + context.agents.allowance(vendor);
     let mut results = lock(results);
     let failures = match result {
-        Err(_) if started.elapsed() > CHECK_TIMEOUT + STARVED_AFTER => return,
+        Err(_) if started.elapsed() > timeout + STARVED_AFTER => return,
         Err(error) if !has_recent_transfer() => {
             let earlier = results.get(&vendor).and_then(|(_, failures)| failures.as_ref());
             Some(Failures {

@@ -11,11 +11,7 @@ use ullage_model::store::Read;
 pub(super) fn verdict(inputs: &Inputs<'_, impl Read>, row: &VendorRow) -> Option<Unreachable> {
     let soft = &inputs.leadership.soft;
     let verdict = soft.reachability.verdict(row)?;
-    let silence = inputs
-        .metad
-        .clock()
-        .now()
-        .saturating_sub(soft.vendor(row.vendor)?.at);
+    let silence = soft.vendor(row.vendor)?.silence(inputs.metad.clock().now());
     (silence < Duration::from_millis(inputs.metad.config().stale_ms)).then_some(verdict)
 }
 

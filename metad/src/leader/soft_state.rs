@@ -26,6 +26,8 @@ const ISSUED_MAX: usize = 4 * COPIES_PER_BATCH;
 pub struct Seen {
     /// When, by the leader's monotonic clock.
     pub at: Duration,
+    /// How much longer than on a local network its heartbeats may take.
+    pub allowance: Duration,
     /// Free bytes it reported, by device class.
     pub free: BTreeMap<String, u64>,
     /// Bytes it was receiving or writing.
@@ -40,6 +42,14 @@ pub struct Seen {
     pub disks: DiskReport,
     /// Its urgent scrubs.
     pub scrubs: ScrubReport,
+}
+
+impl Seen {
+    /// How long the vendor has been silent at `now`, beyond what its line explains.
+    #[must_use]
+    pub fn silence(&self, now: Duration) -> Duration {
+        now.saturating_sub(self.at + self.allowance)
+    }
 }
 
 /// Where an erase order stands in its vendor's queue: release index, copy.
@@ -111,6 +121,7 @@ impl SoftState {
         }
         let seen = Seen {
             at,
+            allowance: heartbeat.line.allowance(),
             free,
             in_flight_bytes: heartbeat.in_flight_bytes,
             relief: heartbeat.relief.clone(),
@@ -121,7 +132,7 @@ impl SoftState {
         };
         let before = lock(&self.vendors).insert(heartbeat.vendor, seen);
         self.scrubs.heartbeat(heartbeat.vendor, &heartbeat.scrubs);
-        before.is_some_and(|before| at.saturating_sub(before.at) < steady)
+        before.is_some_and(|before| at.saturating_sub(before.at) < steady + heartbeat.line.allowance())
     }
 
     /// The epoch was raised for `vendor`, which learns of it with the next answer.

@@ -110,6 +110,7 @@ impl Metad {
         let stale = Duration::from_millis(self.config().stale_ms);
         let steady = leadership.soft.heard(&heartbeat, self.clock().now(), stale);
         self.record_heartbeat_for_reachability(&leadership, vendor);
+        leadership.moves.lock().heartbeat(&heartbeat, self.clock().now());
         let away = row.state != VendorState::Healthy;
         let mut all_taken = true;
         if let Some(devices) = self.devices_to_commit(&leadership, &row, &heartbeat)? {
@@ -466,6 +467,7 @@ fn check_report(heartbeat: &Heartbeat) -> Result<(), MetadError> {
         ("completed scrubs", scrubs.completed.len(), DEVICES_PER_VENDOR),
         ("scrub orders", scrubs.acknowledged.len(), DAMAGED_PER_ORDER),
         ("found copies", heartbeat.found.len(), COPIES_PER_REPORT),
+        ("moves", heartbeat.line.sending.len(), SENDS_PER_REPLY),
         ("copies sent", heartbeat.sent.len(), 4 * SENDS_PER_REPLY),
         ("copies to be relieved of", relief, RELIEF_COPIES),
         (

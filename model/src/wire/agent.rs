@@ -11,6 +11,7 @@ use crate::ids::{ClusterId, CopyId, DeviceId, Digest, Epoch, LeaseId, Life, Vend
 use crate::wire::audit::{AuditAnswer, AuditOrder};
 use crate::wire::chunk::{PublicKey, Signature};
 use crate::wire::disks::DiskReport;
+use crate::wire::line::LineReport;
 use crate::wire::outbound::GatewayPorts;
 use crate::wire::scrub::{ScrubOrders, ScrubReport};
 use crate::wire::traffic::TrafficReport;
@@ -188,6 +189,8 @@ pub struct Heartbeat {
     pub scrubs: ScrubReport,
     /// Its owner's traffic limits, and its usage. Empty before format level 7.
     pub traffic: TrafficReport,
+    /// Its network line, and the progress of its moves. Empty before format level 7.
+    pub line: LineReport,
 }
 
 impl Heartbeat {
@@ -213,6 +216,7 @@ impl Heartbeat {
             disks: DiskReport::default(),
             scrubs: ScrubReport::default(),
             traffic: TrafficReport::default(),
+            line: LineReport::default(),
         }
     }
 }

@@ -6,6 +6,7 @@ pub mod chunk;
 pub mod disks;
 pub mod enrol;
 pub mod leader;
+pub mod line;
 pub mod members;
 pub mod metad;
 pub mod outbound;

@@ -16,8 +16,10 @@ use ullage_model::wire::{metad, routes};
 use ullage_transport::client::Client;
 use ullage_transport::metad_nodes::MetadNodes;
 
-/// How long a call may take with all its attempts; a little less than the agent waits.
+/// How long a call may take with all its attempts on a local network; a little less than the agent waits.
 const PATIENCE: Duration = Duration::from_secs(9);
+/// The size of a heartbeat that carries the answer to an audit and a batch of erased copies.
+const HEARTBEAT_BYTES: usize = 32 * 1024;
 /// Connections for these calls are shared with nothing else.
 const LANE: u8 = 1;
 
@@ -119,6 +121,10 @@ impl MetadClient for NetworkMetad {
             called.map_err(for_agent)
         }
         .boxed()
+    }
+
+    fn allowance(&self) -> Duration {
+        self.nodes.allowance(HEARTBEAT_BYTES)
     }
 
     fn learn(&self, addresses: &[String]) {

@@ -26,7 +26,7 @@ use ullage_transport::frame::{FrameError, framed, messages};
 
 /// How long the next hop may take to say whether it takes a chunk: longer than it waits for memory.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-/// How long it may neither take a byte that is there for it nor report.
+/// How long it may neither take a byte that is there for it nor report, on a local network.
 const PROGRESS_WITHIN: Duration = Duration::from_secs(15);
 /// Longest report, in bytes: a signed list of the most receipts.
 const REPORT_BYTES_MAX: usize = 1024 * 1024;
@@ -100,16 +100,29 @@ impl NetworkPeers {
         let opened = self
             .client
             .open(&target, routes::CHUNK_PUT, HeaderMap::new(), body);
-        let response = match timeout(ANSWER_WITHIN, opened).await {
+        let mut opened = std::pin::pin!(opened);
+        let mut response = timeout(ANSWER_WITHIN, opened.as_mut()).await;
+        let allowance = match response {
+            Ok(_) => Duration::ZERO,
+            // Connecting and the header each need their time on a slow line.
+            Err(_) => 2 * self.client.allowance(&target),
+        };
+        if !allowance.is_zero() {
+            response = timeout(allowance, opened).await;
+        }
+        let response = match response {
             Ok(Ok(response)) => response,
             Ok(Err(error)) => return Err(link(error.to_string())),
             Err(_) => {
-                let waited = ANSWER_WITHIN.as_secs();
+                let waited = (ANSWER_WITHIN + allowance).as_secs();
                 return Err(link(format!("{} has not answered in {waited} s", target.address)));
             }
         };
         match response.status() {
-            StatusCode::OK => Ok(reports(vendor, response.into_body(), progress)),
+            StatusCode::OK => {
+                let within = PROGRESS_WITHIN + self.client.allowance(&target);
+                Ok(reports(vendor, response.into_body(), progress, within))
+            }
             StatusCode::CONFLICT => Err(refused(response.into_body()).await),
             status => Err(link(format!("{} answered {status}", target.address))),
         }
@@ -216,12 +229,12 @@ fn body(
 }
 
 /// The reports in `body`; one about `vendor` and the link to it if they break off or do not come.
-fn reports(vendor: VendorId, body: Answer, progress: Arc<Progress>) -> HopReports {
+fn reports(vendor: VendorId, body: Answer, progress: Arc<Progress>, within: Duration) -> HopReports {
     let messages = messages(body, REPORT_BYTES_MAX);
     let relaying = (Some(messages), progress, false);
     futures::stream::unfold(relaying, move |(messages, progress, heard)| async move {
         let mut messages = messages?;
-        let report = match next(&mut messages, &progress).await {
+        let report = match next(&mut messages, &progress, within).await {
             Ok(Some(report)) => report,
             // It has said all that it will.
             Ok(None) => return None,
@@ -237,10 +250,11 @@ fn reports(vendor: VendorId, body: Answer, progress: Arc<Progress>) -> HopReport
 async fn next(
     messages: &mut BoxStream<'static, Result<Bytes, FrameError>>,
     progress: &Progress,
+    within: Duration,
 ) -> Result<Option<HopReport>, ChunkRefusal> {
     loop {
         let before = progress.parts.load(Ordering::Relaxed);
-        match timeout(PROGRESS_WITHIN, messages.next()).await {
+        match timeout(within, messages.next()).await {
             Ok(None) => return Ok(None),
             Ok(Some(Ok(message))) => {
                 let report = codec::decode(&message);
@@ -250,7 +264,7 @@ async fn next(
             Err(_) => {
                 let stuck = progress.parts.load(Ordering::Relaxed) == before;
                 if stuck && !progress.starved.load(Ordering::Relaxed) {
-                    let waited = PROGRESS_WITHIN.as_secs();
+                    let waited = within.as_secs();
                     return Err(link(format!("nothing went on for {waited} s")));
                 }
             }

@@ -167,6 +167,11 @@ impl AgentClient for NetworkAgents {
         self.port.address().map(str::to_owned)
     }
 
+    fn allowance(&self, to: VendorId) -> Duration {
+        let target = self.target(to, LANE_CALLS);
+        target.map_or(Duration::ZERO, |target| self.client.allowance(&target))
+    }
+
     fn ping(&self, to: VendorId, timeout: Duration) -> Option<BoxFuture<'static, Result<(), String>>> {
         let (target, client) = (self.target(to, LANE_CALLS)?, self.client.clone());
         let ping = async move {

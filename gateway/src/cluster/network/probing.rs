@@ -130,7 +130,7 @@ impl PathProber {
                 cookie
             }
         };
-        match self.echo(&target.address, cookie).await {
+        match self.echo(target, cookie).await {
             Ok(Some(echo)) => {
                 known.answers = true;
                 known.unanswered = 0;
@@ -176,8 +176,8 @@ impl PathProber {
     }
 
     /// Sends one datagram; `None` when no answer comes in time.
-    async fn echo(&self, address: &str, cookie: ProbeCookie) -> io::Result<Option<Echo>> {
-        let to = self.network.resolve(address).await?;
+    async fn echo(&self, target: &Target, cookie: ProbeCookie) -> io::Result<Option<Echo>> {
+        let to = self.network.resolve(&target.address).await?;
         let datagrams = self.socket(to).await?;
         let (sender, answer) = oneshot::channel();
         let waits = Wait {
@@ -193,7 +193,7 @@ impl PathProber {
         };
         let began = self.clock.monotonic();
         datagrams.send(&probe.encode(), to).await?;
-        let answered = tokio::time::timeout(PROBE_WAIT, answer).await;
+        let answered = tokio::time::timeout(PROBE_WAIT + self.client.allowance(target), answer).await;
         let Ok(Ok(answered)) = answered else {
             return Ok(None);
         };

@@ -83,8 +83,11 @@ impl Audits {
         let now = metad.clock().now();
         let is_here = row.state == VendorState::Healthy;
         if let Some(open) = audits.open(vendor) {
-            let is_over =
-                now.saturating_sub(open.since) >= Duration::from_millis(metad.config().audit_answer_ms);
+            // The order travels with one heartbeat, and the answer with another.
+            let seen = turn.leadership.soft.vendor(vendor);
+            let line = 2 * seen.map_or(Duration::ZERO, |seen| seen.allowance);
+            let is_over = now.saturating_sub(open.since)
+                >= Duration::from_millis(metad.config().audit_answer_ms) + line;
             let outcome = match is_here {
                 true if !is_over => return Ok(false),
                 true => AuditOutcome::Slow,

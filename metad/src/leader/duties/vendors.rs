@@ -6,6 +6,7 @@ use std::time::Duration;
 use ullage_model::command::Command;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::VendorState;
+use ullage_model::wire::line::ALLOWANCE_MAX;
 
 /// Declares what this leader has not heard for long enough in its own term. Who is dead is given up after a while, and its
 /// copies are made again: not before the time that settings allow, and not while its absence is announced.
@@ -30,11 +31,12 @@ impl Duty for SilentVendors {
             }
             let vendor = row.vendor;
             let since = turn.leadership.since;
-            let heard = turn
-                .leadership
-                .soft
-                .vendor(vendor)
-                .map_or(since, |seen| seen.at.max(since));
+            let heard = match turn.leadership.soft.vendor(vendor) {
+                Some(seen) => seen.at.max(since) + seen.allowance,
+                // Its line is not known yet, and is probably slow.
+                None if row.characteristics.is_outbound_only() => since + ALLOWANCE_MAX,
+                None => since,
+            };
             // An unreachable vendor is as useless as a silent one, so it goes through the same states.
             let unreachable = turn.leadership.soft.reachability.evaluate(&row, now);
             let unreachable = unreachable.map_or(Duration::ZERO, |verdict| verdict.duration(now).max(stale));

@@ -6,6 +6,8 @@
 //! every answer to the vendor that has the source, until that vendor tells what became of it; the receipt of the target is
 //! checked here, and `Command::AddCopy` makes the copy count.
 
+mod lines;
+mod progress;
 mod receipt;
 mod rooms;
 mod tally;
@@ -23,17 +25,15 @@ use ullage_model::limits::SENDS_PER_REPLY;
 use ullage_model::wire::chunk::{ChunkRefusal, SignedReceipts};
 use ullage_model::wire::upkeep::{MovesDone, SendOrder, Sent};
 
+pub(crate) use lines::{Candidate, Lines};
+pub(crate) use progress::Progress;
 pub(crate) use rooms::{MoveRooms, Placed};
 pub(crate) use tally::Tally;
 
 /// Copies on their way at once, in all …
 pub(crate) const IN_FLIGHT_MAX: usize = 256;
-/// … from one vendor, and to one vendor.
-pub(crate) const IN_FLIGHT_PER_VENDOR: usize = 16;
-/// A vendor that has not told for so long what became of an order is not waited for …
-const ANSWERED_WITHIN: Duration = Duration::from_secs(120);
-/// … nor is one for longer than this if one of the two vendors is silent.
-const ANSWERED_WITHIN_IF_SILENT: Duration = Duration::from_secs(10);
+/// … from one vendor, and to one vendor. A slow line gets fewer (`lines.rs`).
+const IN_FLIGHT_PER_VENDOR: usize = 16;
 /// After a failure from one vendor to another, others are preferred for so long.
 const AVOIDED_FOR: Duration = Duration::from_secs(15);
 
@@ -56,6 +56,8 @@ pub(crate) struct InFlight {
     pub(crate) instead_of: Option<VendorId>,
     /// When it was planned.
     pub(crate) since: Duration,
+    /// How far it has come.
+    pub(crate) progress: Progress,
     /// Its vendor has told what became of it, which is being entered in the table.
     pub(crate) settling: bool,
 }
@@ -75,6 +77,8 @@ pub(crate) struct Inner {
     in_flight: BTreeMap<CopyPlace, InFlight>,
     /// When a copy did not come from one vendor to the other.
     failed: BTreeMap<(VendorId, VendorId), Duration>,
+    /// How fast the vendors are.
+    pub(crate) lines: Lines,
     /// What has been done.
     pub(crate) tally: Tally,
     /// Why chunks wait, as the last look at them all found.
@@ -123,32 +127,6 @@ impl Inner {
     /// Sends a copy on its way.
     pub(crate) fn begin(&mut self, copy: InFlight) {
         self.in_flight.insert(copy.place, copy);
-    }
-
-    /// Gives up what vendors have said nothing of for too long.
-    pub(crate) fn give_up_overdue(&mut self, now: Duration, is_heard: impl Fn(VendorId) -> bool) {
-        let overdue = |it: &InFlight| {
-            let patience = match is_heard(it.source.1) && is_heard(it.placed.vendor) {
-                true => ANSWERED_WITHIN,
-                false => ANSWERED_WITHIN_IF_SILENT,
-            };
-            now.saturating_sub(it.since) >= patience
-        };
-        let places: Vec<CopyPlace> = self
-            .in_flight
-            .iter()
-            .filter(|(_, it)| overdue(it))
-            .map(|(place, _)| *place)
-            .collect();
-        for place in places {
-            if let Some(given_up) = self.in_flight.remove(&place) {
-                tracing::warn!(copy = %given_up.source.0, from = %given_up.source.1, to = %given_up.placed.vendor,
-                    "a vendor does not tell what became of a copy that it was to send");
-                self.tally.failed(given_up.why);
-                self.rooms.over(&given_up.placed);
-                self.fail(&given_up, now);
-            }
-        }
     }
 }
 
@@ -234,6 +212,9 @@ impl Metad {
                 continue;
             };
             let copy = settling.copy.clone();
+            if sent.result.is_ok() {
+                moves.lock().advance(copy.place, u64::MAX, self.clock().now());
+            }
             let outcome = self.enter(moves, &copy, sent.result).await;
             drop(settling);
             let mut inner = moves.lock();
@@ -354,7 +335,9 @@ mod tests {
         CopyPlace, Duration, InFlight, MoveReason, Moves, Placed, Selection, SendOrder, Sent, VendorId,
     };
     use ullage_model::ids::{BlobId, ChunkId, CopyId, Digest, LeaseId, SessionId};
+    use ullage_model::wire::agent::Heartbeat;
     use ullage_model::wire::chunk::{ChunkHeader, ChunkRefusal};
+    use ullage_model::wire::line::SendProgress;
 
     const FROM: VendorId = VendorId(1);
     const TO: VendorId = VendorId(2);
@@ -375,7 +358,7 @@ mod tests {
             chunk,
             route: Vec::new(),
             pieces: 1,
-            plaintext_bytes: 1000,
+            plaintext_bytes: 4 << 20,
             request_id: 0,
         };
         moves.lock().begin(InFlight {
@@ -395,6 +378,7 @@ mod tests {
             selection: Selection::default(),
             instead_of: None,
             since: at,
+            progress: super::Progress::default(),
             settling: false,
         });
         let result = Err(ChunkRefusal::Overloaded);
@@ -416,6 +400,36 @@ mod tests {
         assert!(moves.orders(FROM).is_empty());
         drop(settling);
         assert!(!moves.lock().is_moving(PLACE));
+    }
+
+    /// The second at which a move is aborted if `reporter` reports `bytes_per_s` and it never finishes.
+    fn aborted_at(reporter: VendorId, bytes_per_s: u64) -> Option<u64> {
+        let (moves, sent) = begun(Duration::ZERO);
+        (1..3600).find(|second| {
+            let mut heartbeat = Heartbeat::new(reporter, Vec::new());
+            heartbeat.line.sending.push(SendProgress {
+                copy: sent.copy,
+                to: sent.to,
+                lease: sent.lease,
+                received_bytes: second * bytes_per_s,
+            });
+            let (mut inner, now) = (moves.lock(), Duration::from_secs(*second));
+            inner.heartbeat(&heartbeat, now);
+            inner.give_up_overdue(now, |_| true);
+            !inner.is_moving(PLACE)
+        })
+    }
+
+    #[test]
+    fn a_move_lasts_as_long_as_it_makes_real_progress() {
+        assert_eq!(
+            aborted_at(FROM, 4096),
+            Some(1025 + 120),
+            "two minutes after the last step"
+        );
+        assert_eq!(aborted_at(FROM, 100), Some(121), "a trickle");
+        assert_eq!(aborted_at(FROM, 1 << 30), Some(121), "more than the chunk has");
+        assert_eq!(aborted_at(TO, 4096), Some(120), "only the source reports");
     }
 
     #[test]

@@ -9,6 +9,7 @@ use crate::ids::{CopyId, Epoch, LeaseId, Life, VendorId};
 use crate::wire::audit::{AuditAnswer, AuditOrder};
 use crate::wire::chunk::PublicKey;
 use crate::wire::disks::DiskReport;
+use crate::wire::line::LineReport;
 use crate::wire::outbound::GatewayPorts;
 use crate::wire::scrub::{ScrubOrders, ScrubReport};
 use crate::wire::traffic::TrafficReport;
@@ -93,7 +94,8 @@ extends!(Heartbeat5 {
     vendor, devices, in_flight_bytes, outcomes, damaged, found, directory, sent, relief, scrub, release,
     leaving, quarantined, life, audits
 } by Heartbeat {
-    disks: DiskReport::default(), scrubs: ScrubReport::default(), traffic: TrafficReport::default()
+    disks: DiskReport::default(), scrubs: ScrubReport::default(), traffic: TrafficReport::default(),
+    line: LineReport::default()
 });
 follows!(Heartbeat after Heartbeat5, level 7);
 extends!(HeartbeatReply5 {

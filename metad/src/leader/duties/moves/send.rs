@@ -3,11 +3,12 @@
 use super::{Asked, Look, Moves};
 use crate::error::Error;
 use crate::grants::Grantee;
-use crate::leader::moves::{IN_FLIGHT_PER_VENDOR, InFlight, Inner, Placed};
+use crate::leader::moves::{Candidate, InFlight, Inner, Placed, Progress};
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::choice::{Choice, choose_rows};
-use ullage_model::fat::rows::{CopyPlace, MoveReason, StoredChunk};
+use ullage_model::fat::moves::Vendors;
+use ullage_model::fat::rows::{CopyPlace, MoveReason, StoredChunk, VendorState};
 use ullage_model::fat::{query, selection};
 use ullage_model::ids::{CopyId, SessionId, VendorId};
 use ullage_model::limits::{LEASE_MS, MOVER_INSTANCE};
@@ -57,7 +58,7 @@ impl Moves {
         if way.targets.is_empty() {
             return Ok(Sending::NoRoom);
         }
-        let (source, targets) = match free_link(inner, &way, look.now) {
+        let (source, targets) = match free_link(inner, &way, look.vendors, look.now) {
             Ok(link) => link,
             Err(sending) => return Ok(sending),
         };
@@ -114,45 +115,53 @@ impl Moves {
             why: way.why,
             instead_of: way.instead_of,
             since: look.now,
+            progress: Progress::default(),
             settling: false,
         });
         Ok(Sending::Begun)
     }
 }
 
-/// The source that has least to do, and the targets that it could reach when it tried last.
+/// Of the best sources, the one that has least to do; and the free targets that it could reach when it tried last.
 fn free_link(
     inner: &Inner,
     way: &Way,
+    vendors: &Vendors,
     now: std::time::Duration,
 ) -> Result<((CopyId, VendorId), Vec<VendorId>), Sending> {
-    let sending = |vendor: VendorId| inner.of_vendor(vendor).0;
-    let mut sources: Vec<(usize, (CopyId, VendorId))> = way
-        .sources
-        .iter()
-        .map(|source| (sending(source.1), *source))
-        .filter(|(sending, _)| *sending < IN_FLIGHT_PER_VENDOR)
+    let reachable = |from: VendorId| {
+        let targets = way.targets.iter().copied();
+        targets.filter(move |to| !inner.has_failed(from, *to, now))
+    };
+    let candidate = |vendor: VendorId| {
+        let view = vendors.get(vendor);
+        Candidate {
+            vendor,
+            is_online: view.is_some_and(|view| view.row.state == VendorState::Healthy),
+            is_leaving: way.instead_of == Some(vendor) || view.is_some_and(|view| view.plan.drain.is_some()),
+        }
+    };
+    let holders = way.sources.iter().map(|source| source.1);
+    let mut best: Vec<Candidate> = holders
+        .filter(|from| reachable(*from).next().is_some())
+        .map(candidate)
         .collect();
-    let targets: Vec<VendorId> = way
-        .targets
-        .iter()
-        .copied()
-        .filter(|to| inner.of_vendor(*to).1 < IN_FLIGHT_PER_VENDOR)
-        .collect();
-    if sources.is_empty() || targets.is_empty() {
-        return Err(Sending::Busy);
+    if best.is_empty() {
+        return Err(Sending::Failed);
     }
-    sources.sort_by_key(|(sending, _)| *sending);
-    for (_, source) in sources {
-        let reached = targets.iter().copied();
-        let reached: Vec<VendorId> = reached
-            .filter(|to| !inner.has_failed(source.1, *to, now))
+    inner.lines.keep_best(&mut best, now);
+    let mut sources = way.sources.clone();
+    sources.retain(|(_, from)| best.iter().any(|it| it.vendor == *from) && inner.can_send(*from, now));
+    sources.sort_by_cached_key(|(_, from)| inner.of_vendor(*from).0);
+    for source in sources {
+        let free: Vec<VendorId> = reachable(source.1)
+            .filter(|to| inner.can_receive(*to, now))
             .collect();
-        if !reached.is_empty() {
-            return Ok((source, reached));
+        if !free.is_empty() {
+            return Ok((source, free));
         }
     }
-    Err(Sending::Failed)
+    Err(Sending::Busy)
 }
 
 /// What the vendor that has the source is told.

@@ -1,0 +1,123 @@
+//! The progress of moves in flight. A move has no deadline: it is aborted when it stops making progress.
+
+use super::lines::{Load, MEASURED_BYTES_MIN};
+use super::{IN_FLIGHT_PER_VENDOR, InFlight, Inner};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use ullage_model::fat::rows::CopyPlace;
+use ullage_model::ids::VendorId;
+use ullage_model::units::stored_bytes;
+use ullage_model::wire::agent::Heartbeat;
+use ullage_model::wire::line::{MOVE_STALL_TIMEOUT, MOVE_STEP_BYTES};
+
+/// Replaces [`MOVE_STALL_TIMEOUT`] while the source or the target is not online.
+const OFFLINE_STALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// What the source has reported about one move.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Progress {
+    is_started: bool,
+    bytes: u64,
+    /// The value of `bytes` at the last full step, and the time of that step.
+    step: Option<(u64, Duration)>,
+}
+
+impl InFlight {
+    fn stored_bytes(&self) -> u64 {
+        stored_bytes(self.order.header.plaintext_bytes)
+    }
+
+    fn add_to(&self, load: &mut Load) {
+        load.moves += 1;
+        load.bytes += self.stored_bytes().saturating_sub(self.progress.bytes);
+    }
+}
+
+impl Inner {
+    /// Records what a heartbeat says about the vendor's line and the moves that it is sending.
+    pub(crate) fn heartbeat(&mut self, heartbeat: &Heartbeat, now: Duration) {
+        self.lines.heartbeat(heartbeat);
+        for report in &heartbeat.line.sending {
+            let is_meant = |it: &&InFlight| {
+                it.source == (report.copy, heartbeat.vendor)
+                    && (it.placed.vendor, it.placed.lease) == (report.to, report.lease)
+            };
+            if let Some(place) = self.in_flight.values().find(is_meant).map(|it| it.place) {
+                self.advance(place, report.received_bytes, now);
+            }
+        }
+    }
+
+    /// Records that `bytes` of the move at `place` have arrived in total. Bytes beyond its length do not count.
+    pub(super) fn advance(&mut self, place: CopyPlace, bytes: u64, now: Duration) {
+        let Some(copy) = self.in_flight.get_mut(&place) else {
+            return;
+        };
+        let length = copy.stored_bytes();
+        let progress = &mut copy.progress;
+        let more = bytes.min(length).saturating_sub(progress.bytes);
+        progress.bytes += more;
+        let last_step = progress.step.map_or(0, |(bytes, _)| bytes);
+        if !progress.is_started || progress.bytes >= last_step + MOVE_STEP_BYTES {
+            progress.step = Some((progress.bytes, now));
+        }
+        progress.is_started = true;
+        if more > 0 && length >= MEASURED_BYTES_MIN {
+            let ends = (copy.source.1, copy.placed.vendor);
+            self.lines.arrived(ends, more, copy.since, now);
+        }
+    }
+
+    /// Whether `vendor` may be given another move to send.
+    pub(crate) fn can_send(&self, vendor: VendorId, now: Duration) -> bool {
+        let mut load = Load::default();
+        for copy in self.in_flight.values().filter(|it| it.source.1 == vendor) {
+            copy.add_to(&mut load);
+        }
+        load.moves < IN_FLIGHT_PER_VENDOR && self.lines.can_send(vendor, load, now)
+    }
+
+    /// Whether `vendor` may be given another move to receive.
+    pub(crate) fn can_receive(&self, vendor: VendorId, now: Duration) -> bool {
+        let (mut load, mut sources) = (Load::default(), BTreeMap::new());
+        for copy in self.in_flight.values().filter(|it| it.placed.vendor == vendor) {
+            copy.add_to(&mut load);
+            sources.insert(copy.source.1, self.lines.send_rate(copy.source.1, now));
+        }
+        load.moves < IN_FLIGHT_PER_VENDOR && self.lines.can_receive(vendor, load, sources.values().sum(), now)
+    }
+
+    /// Aborts the moves that have made no progress for too long.
+    pub(crate) fn give_up_overdue(&mut self, now: Duration, is_online: impl Fn(VendorId) -> bool) {
+        let is_overdue = |it: &&InFlight| {
+            let timeout = match is_online(it.source.1) && is_online(it.placed.vendor) {
+                true => MOVE_STALL_TIMEOUT,
+                false => OFFLINE_STALL_TIMEOUT,
+            };
+            now.saturating_sub(it.progress.step.map_or(it.since, |(_, at)| at)) >= timeout
+        };
+        let overdue = self.in_flight.values().filter(is_overdue);
+        let overdue: Vec<CopyPlace> = overdue.map(|it| it.place).collect();
+        if overdue.is_empty() {
+            return;
+        }
+        let progressing = self
+            .in_flight
+            .values()
+            .filter(|it| it.progress.is_started && !is_overdue(it));
+        let busy: BTreeSet<VendorId> = progressing.map(|it| it.source.1).collect();
+        for place in overdue {
+            let Some(aborted) = self.in_flight.remove(&place) else {
+                continue;
+            };
+            // A move that only waited behind others is planned again, preferably from another source. It has not failed.
+            if aborted.progress.is_started || !busy.contains(&aborted.source.1) {
+                tracing::warn!(copy = %aborted.source.0, from = %aborted.source.1, to = %aborted.placed.vendor,
+                    "a move has made no progress and is aborted");
+                self.tally.failed(aborted.why);
+            }
+            self.rooms.over(&aborted.placed);
+            self.fail(&aborted, now);
+        }
+    }
+}
