@@ -69,6 +69,7 @@ impl<S: Scenario> Driver<'_, S> {
             .enable_random_order()
             .build();
         scenario.start(&mut sim);
+        delay_slow_vendors(&sim, &plan);
         Self {
             sim,
             plan,
@@ -296,6 +297,25 @@ impl<S: Scenario> Driver<'_, S> {
     fn say(&self, what: &str) {
         if self.verbose {
             println!("{:>9.3} ---- {what}", self.sim.elapsed().as_secs_f64());
+        }
+    }
+}
+
+/// Fixes the latency of every link that has a slow vendor at one end or both. [`Fault::Slow`] does not change these links.
+fn delay_slow_vendors(sim: &Sim<'_>, plan: &Plan) {
+    let one_way_ms = |host: Host| match host {
+        Host::Vendor(number) => plan.connectivity[number]
+            .slow
+            .map_or(0, |line| line.round_trip_ms / 2),
+        Host::Metad(_) | Host::Gateway(_) => 0,
+    };
+    let hosts = plan.shape.hosts();
+    for (at, &one) in hosts.iter().enumerate() {
+        for &other in &hosts[at + 1..] {
+            let ms = one_way_ms(one) + one_way_ms(other);
+            if ms > 0 {
+                sim.set_link_latency(one.to_string(), other.to_string(), Duration::from_millis(ms));
+            }
         }
     }
 }

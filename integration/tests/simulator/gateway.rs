@@ -78,7 +78,7 @@ pub async fn run(home: GatewayHome) -> anyhow::Result<()> {
     let start = count(&home.starts);
     let mut random = part(home.plan.seed, 10_000 * (home.number as u64 + 1) + start);
     let environment = Environment {
-        network: Arc::new(SimulatedNetwork),
+        network: Arc::new(SimulatedNetwork::default()),
         clock: Arc::new(HostClock::starting(
             home.plan.drift_permille(Host::Gateway(home.number)),
         )),

@@ -3,7 +3,7 @@
 //!
 //! - [`plan`]: what befalls the cluster; [`driver`]: makes it happen; [`stage`]: how far the run is.
 //! - [`raft`], with [`register`]: replication groups alone.
-//! - [`network`], [`time`], [`monotonic`], [`entropy`]: what the services get instead of the machine's.
+//! - [`network`], [`slow_line`], [`time`], [`monotonic`], [`entropy`]: what the services get instead of the machine's.
 //! - [`history`], [`linearizability`]: what clients saw, and whether that can be.
 //! - [`process`]: one process per seed. [`watch`]: panics, errors, and the digest of a run.
 
@@ -29,6 +29,7 @@ mod plan;
 mod process;
 mod raft;
 mod register;
+mod slow_line;
 mod stage;
 mod time;
 mod traffic;

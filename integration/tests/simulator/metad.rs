@@ -84,7 +84,7 @@ pub async fn run(home: MetadHome) -> anyhow::Result<()> {
         },
     };
     let environment = Environment {
-        network: Arc::new(SimulatedNetwork),
+        network: Arc::new(SimulatedNetwork::default()),
         clock: Arc::new(HostClock::starting(
             home.plan.drift_permille(Host::Metad(home.number)),
         )),

@@ -3,6 +3,8 @@
 //! turmoil sends nothing again that was lost: a TCP connection that lost a segment stands still for good, as one
 //! behind a black hole does, until whoever uses it gives it up.
 
+use crate::plan::Connectivity;
+use crate::slow_line::Shaper;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::io;
@@ -15,8 +17,26 @@ use ullage_transport::network::{BoxStream, DATAGRAM_TTL, Datagrams, Listener, Ne
 const NO_ANSWER: Duration = Duration::from_secs(60);
 
 /// The network of the host on which it is used.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct SimulatedNetwork;
+#[derive(Clone, Debug, Default)]
+pub struct SimulatedNetwork {
+    shaper: Option<Shaper>,
+}
+
+impl SimulatedNetwork {
+    /// The network of a vendor. Must be called on the vendor's host.
+    pub fn of_vendor(connectivity: Connectivity) -> Self {
+        Self {
+            shaper: connectivity.slow.map(Shaper::new),
+        }
+    }
+
+    fn wrap(&self, stream: TcpStream) -> BoxStream {
+        match &self.shaper {
+            Some(shaper) => shaper.shape(Box::new(stream)),
+            None => Box::new(stream),
+        }
+    }
+}
 
 /// Host and port of `host:port`; what is no address of this kind names nobody.
 fn split(address: &str) -> io::Result<(&str, u16)> {
@@ -35,7 +55,7 @@ impl Network for SimulatedNetwork {
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<BoxStream>> {
         async move {
             match TcpStream::connect(split(address)?).await {
-                Ok(stream) => Ok(Box::new(stream) as BoxStream),
+                Ok(stream) => Ok(self.wrap(stream)),
                 // turmoil refuses where a cut link or a dead machine would leave the caller without an answer: both
                 // come to pass.
                 Err(error) if error.kind() == io::ErrorKind::ConnectionRefused && rand::random() => {
@@ -51,7 +71,7 @@ impl Network for SimulatedNetwork {
     fn listen<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Listener>>> {
         async move {
             let listener = TcpListener::bind(everywhere(address)?).await?;
-            Ok(Box::new(SimulatedListener(listener)) as Box<dyn Listener>)
+            Ok(Box::new(SimulatedListener(listener, self.clone())) as Box<dyn Listener>)
         }
         .boxed()
     }
@@ -73,7 +93,7 @@ impl Network for SimulatedNetwork {
     }
 }
 
-struct SimulatedListener(TcpListener);
+struct SimulatedListener(TcpListener, SimulatedNetwork);
 
 impl std::fmt::Debug for SimulatedListener {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -87,7 +107,7 @@ impl Listener for SimulatedListener {
     fn accept(&mut self) -> BoxFuture<'_, io::Result<(BoxStream, SocketAddr)>> {
         async move {
             let (stream, from) = self.0.accept().await?;
-            Ok((Box::new(stream) as BoxStream, from))
+            Ok((self.1.wrap(stream), from))
         }
         .boxed()
     }

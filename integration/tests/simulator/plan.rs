@@ -123,6 +123,26 @@ impl Defect {
     }
 }
 
+/// The line of a slow vendor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SlowLine {
+    /// The vendor's downlink.
+    pub to_vendor_bits_per_s: u64,
+    /// The vendor's uplink.
+    pub from_vendor_bits_per_s: u64,
+    /// The round trip to every other host, without queueing.
+    pub round_trip_ms: u64,
+}
+
+/// How a vendor is connected.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Connectivity {
+    /// Its line, if that is slow.
+    pub slow: Option<SlowLine>,
+    /// Whether it accepts no connections and dials the gateways instead.
+    pub outbound_only: bool,
+}
+
 /// A seed's plan.
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -150,6 +170,8 @@ pub struct Plan {
     pub drifts_permille: Vec<i32>,
     /// This vendor has so little room that it fills up.
     pub small: Option<usize>,
+    /// How each vendor is connected.
+    pub connectivity: [Connectivity; VENDORS],
     /// What is broken on purpose.
     pub defect: Option<Defect>,
 }
@@ -184,15 +206,40 @@ impl Plan {
             drifts_permille: hosts.iter().map(|_| random.random_range(-5..=5)).collect(),
             versioned: random.random_bool(0.4),
             small: None,
+            connectivity: Default::default(),
             defect,
         };
         if shape == Shape::Cluster {
             plan.events.extend(loss(&mut random));
             plan.small = random.random_bool(0.3).then(|| random.random_range(0..VENDORS));
+            plan.connectivity = connectivity(&mut part(seed, 2));
         }
         plan.events.sort_by_key(|event| event.at_ms);
         plan
     }
+}
+
+/// Four seeds in ten have slow vendors, and independently four in ten have outbound-only ones: either about half of the
+/// vendors or all of them.
+fn connectivity(random: &mut StdRng) -> [Connectivity; VENDORS] {
+    let mut share = || match random.random_range(0..10) {
+        0..6 => 0.0,
+        6..9 => 0.5,
+        _ => 1.0,
+    };
+    let (slow, outbound_only) = (share(), share());
+    std::array::from_fn(|_| {
+        let uplink = 500_000 << random.random_range(0..5_u32);
+        let line = SlowLine {
+            to_vendor_bits_per_s: uplink * random.random_range(1..=10_u64),
+            from_vendor_bits_per_s: uplink,
+            round_trip_ms: random.random_range(30..=300),
+        };
+        Connectivity {
+            slow: random.random_bool(slow).then_some(line),
+            outbound_only: random.random_bool(outbound_only),
+        }
+    })
 }
 
 /// What is lost for good, if anything: no more than the other copy makes up for.

@@ -189,7 +189,7 @@ async fn member(home: Home) -> anyhow::Result<()> {
         *starts
     };
     let mut random = part(home.plan.seed, 1_000 * (home.number as u64 + 1) + start);
-    let network: Arc<dyn Network> = Arc::new(SimulatedNetwork);
+    let network: Arc<dyn Network> = Arc::new(SimulatedNetwork::default());
     let data = DataDirectory::open_member_in_memory(&home.disk, 0, &mut |bytes| random.fill_bytes(bytes))?;
     let identity = Identity::Metad(data.identity().node);
     let wall = wall_clock();

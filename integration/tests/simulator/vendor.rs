@@ -96,6 +96,7 @@ pub async fn run(home: VendorHome) -> anyhow::Result<()> {
     let devices = devices
         .into_iter()
         .map(|device| ("ssd".to_owned(), device as Arc<dyn Device>));
+    let connectivity = home.plan.connectivity[home.number];
     let config = Config {
         listen: format!("0.0.0.0:{PORT}"),
         advertise: format!("{name}:{PORT}"),
@@ -108,7 +109,7 @@ pub async fn run(home: VendorHome) -> anyhow::Result<()> {
         ..Config::new(home.data.clone(), name, Vec::new())
     };
     let environment = RunEnvironment {
-        network: Arc::new(SimulatedNetwork),
+        network: Arc::new(SimulatedNetwork::of_vendor(connectivity)),
         clock: Arc::new(HostClock::starting(
             home.plan.drift_permille(Host::Vendor(home.number)),
         )),

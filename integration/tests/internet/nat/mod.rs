@@ -1,0 +1,134 @@
+//! Outbound-only vendors behind real NAT routers and emulated lines.
+
+mod emulation;
+
+use anyhow::{Context as _, ensure};
+use ullage_integration::clients::skip;
+use ullage_integration::cluster::{AgentPlan, Cluster, Line, Placement, Plan};
+use ullage_integration::content::Content;
+use ullage_integration::http1::Body;
+use ullage_integration::settle;
+
+const BUCKET: &str = "home";
+const OBJECT_BYTES: u64 = 300_000;
+
+/// Skips the test if this machine cannot create network namespaces.
+fn is_skipped(test: &str) -> bool {
+    let reason = Placement::Namespaces.unavailable();
+    reason.inspect(|reason| skip(test, reason)).is_some()
+}
+
+/// Starts a cluster in which each vendor is behind a router of its own.
+async fn start(vendors: usize, copies: u32) -> anyhow::Result<Cluster> {
+    let home = AgentPlan {
+        devices: 1,
+        line: Some(Line::mbit(100, 20, 30)),
+        nat: true,
+        ..AgentPlan::default()
+    };
+    let cluster = Cluster::start(Plan {
+        metads: 1,
+        gateways: 1,
+        agents: vec![home; vendors],
+        copies,
+        placement: Placement::Namespaces,
+        ..Plan::default()
+    })
+    .await?;
+    cluster.s3(0).create_bucket(BUCKET).await?;
+    Ok(cluster)
+}
+
+fn content(key: &str) -> Content {
+    Content::new(1, key, OBJECT_BYTES)
+}
+
+async fn put(cluster: &Cluster, key: &str) -> anyhow::Result<()> {
+    let put = cluster.s3(0).put(BUCKET, key, Body::Content(content(key))).await;
+    put.map(drop).with_context(|| format!("write {key}"))
+}
+
+async fn check(cluster: &Cluster, key: &str) -> anyhow::Result<()> {
+    cluster.s3(0).check(BUCKET, key, content(key)).await
+}
+
+#[tokio::test]
+async fn stores_reads_and_repairs_between_vendors_behind_different_routers() -> anyhow::Result<()> {
+    if is_skipped("stores_reads_and_repairs_between_vendors_behind_different_routers") {
+        return Ok(());
+    }
+    let mut cluster = start(3, 2).await?;
+    let admin = cluster.admin(0);
+    let keys = ["a", "b", "c"];
+    for key in keys {
+        put(&cluster, key).await?;
+        check(&cluster, key).await?;
+    }
+    admin.wait_until_well(settle::deadline()).await?;
+
+    // One of the two holders of an object is lost, so the other must supply the third vendor.
+    let holders = admin.fat_show(BUCKET, "a")?.chunks.remove(0).copies;
+    let mut vendors = admin.vendors()?;
+    vendors.sort_by_key(|vendor| holders.iter().position(|copy| copy.vendor == vendor.vendor));
+    let [target, source, lost] = &vendors[..] else {
+        anyhow::bail!("expected three vendors: {vendors:?}");
+    };
+    let index = cluster.agent_named(&lost.name)?;
+    cluster.agents[index].kill()?;
+    admin.run(&["vendor", "remove", &lost.name, "--force"])?;
+    settle::until(settle::deadline(), async || {
+        for key in keys {
+            let copies = admin.fat_show(BUCKET, key)?.chunks.remove(0).copies;
+            let holds = |vendor| copies.iter().any(|copy| &copy.vendor == vendor);
+            ensure!(holds(&source.vendor) && holds(&target.vendor), "{key} has {copies:?}");
+        }
+        let chunks = admin.status()?.chunks.context("chunks are not counted")?;
+        ensure!(chunks.are_well(), "{chunks:?}");
+        Ok(())
+    })
+    .await?;
+
+    // The repaired copies are now the only ones.
+    let index = cluster.agent_named(&source.name)?;
+    cluster.agents[index].kill()?;
+    for key in keys {
+        settle::until(settle::deadline(), async || check(&cluster, key).await).await?;
+    }
+    Ok(())
+}
+
+/// Waits until the only vendor serves the first object and stores a new one, and checks that nothing is reported as wrong.
+async fn recovers(cluster: &Cluster, event: &str) -> anyhow::Result<()> {
+    let started = std::time::Instant::now();
+    let recovered = settle::until(settle::deadline(), async || {
+        check(cluster, "first").await?;
+        put(cluster, event).await?;
+        check(cluster, event).await?;
+        let status = cluster.admin(0).status()?;
+        ensure!(status.healthy, "{:?}", status.findings);
+        Ok(())
+    });
+    recovered.await.with_context(|| format!("after {event}"))?;
+    println!("recovered {:.1?} after {event}", started.elapsed());
+    Ok(())
+}
+
+#[tokio::test]
+async fn vendor_reconnects_after_address_change_expired_mapping_and_gateway_restart() -> anyhow::Result<()> {
+    if is_skipped("vendor_reconnects_after_address_change_expired_mapping_and_gateway_restart") {
+        return Ok(());
+    }
+    let mut cluster = start(1, 1).await?;
+    let host = cluster.agents[0].host.clone();
+    put(&cluster, "first").await?;
+
+    host.nat()?.change_public_address(cluster.unused_address()?)?;
+    recovers(&cluster, "address-change").await?;
+
+    host.nat()?.expire_mappings()?;
+    recovers(&cluster, "expired-mapping").await?;
+
+    cluster.gateways[0].kill()?;
+    cluster.gateways[0].restart().await?;
+    recovers(&cluster, "gateway-restart").await
+}
