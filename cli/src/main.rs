@@ -15,6 +15,7 @@ mod service;
 mod standalone;
 mod text_file;
 mod toml_file;
+mod vendor;
 mod verify;
 
 use clap::{Parser, Subcommand};
@@ -53,6 +54,9 @@ enum Command {
     /// Run a vendor agent: offer this server's room.
     #[command(after_help = FORMS)]
     VendorAgent(service::vendor_agent::Options),
+    /// Offer a disk to somebody else's cluster: join with a token, see the status, leave.
+    #[command(subcommand)]
+    Vendor(vendor::Command),
     /// Write a fresh secret (a key-encryption key, a cluster secret or a join key) to a new file, mode 0600, or make Secrets of
     /// Kubernetes.
     Keygen(keygen::Options),
@@ -78,6 +82,7 @@ fn main() -> ExitCode {
         Command::Metad(options) => service::metad::run(&options),
         Command::Gateway(options) => service::gateway::run(options),
         Command::VendorAgent(options) => service::vendor_agent::run(options),
+        Command::Vendor(command) => vendor::run(command),
         Command::Keygen(options) => keygen::run(&options),
         Command::Admin(options) => admin::run(options),
         Command::Verify(options) => verify::run(&options),
@@ -88,6 +93,9 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("ullage: {}", told(&error));
+            if vendor::is_removal(&error) {
+                return ExitCode::from(vendor::REMOVED_EXIT_STATUS);
+            }
             ExitCode::from(if error.is::<BadConfiguration>() { 2 } else { 1 })
         }
     }

@@ -344,6 +344,13 @@ pub enum Command {
     /// `EnrolVendor` without an invitation, for a vendor that has a certificate but is unknown since a restore. From format
     /// level 7 on.
     ReadmitVendor(RegisterRequest),
+    /// Changes a vendor's departure at its owner's request. From format level 7 on.
+    ChangeDeparture {
+        /// The vendor that leaves.
+        vendor: VendorId,
+        /// The change.
+        change: crate::fat::departure::DepartureChange,
+    },
 }
 
 /// See [`Command::AddCopy`].
@@ -394,6 +401,7 @@ impl Command {
             | Self::ForgetPast
             | Self::PlaceReserved { .. } => 5,
             Self::Lifecycle(_) => FEATURES_LEVEL,
+            Self::ChangeDeparture { .. } => crate::fat::departure::DEPARTURE_LEVEL,
             Self::ReadmitVendor(_) => crate::admin::ADMIN_LEVEL,
             Self::ControlMoves { .. } => MOVE_CONTROLS_LEVEL,
             _ => 1,

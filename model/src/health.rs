@@ -112,6 +112,8 @@ codes! {
     VendorPriceIncrease = "vendor_price_increase", Warning, unhealthy: false;
     /// A vendor is offline for planned maintenance, so its chunks have fewer available copies.
     VendorInMaintenance = "vendor_in_maintenance", Info, unhealthy: true;
+    /// A vendor's owner has asked to leave the cluster.
+    VendorLeaving = "vendor_leaving", Info, unhealthy: false;
     /// A drained vendor is empty and can be removed.
     VendorDrained = "vendor_drained", Info, unhealthy: false;
     /// A vendor does not respond to storage audits.

@@ -235,6 +235,10 @@ impl Server {
         let (router, observed) = (self.router.clone(), activity.clone());
         let service = service_fn(move |mut request: Request<Incoming>| {
             request.extensions_mut().insert(peer);
+            if let Peer::Known(crate::identity::Identity::Vendor(_)) = peer {
+                // A vendor behind a router can ask metad for its public address.
+                request.extensions_mut().insert(from);
+            }
             if let Some(binding) = binding {
                 request.extensions_mut().insert(binding);
             }

@@ -92,6 +92,19 @@ impl Entry {
                 None => None,
             },
         };
+        Self::new(config, stored, token, by_key)
+    }
+
+    /// Combines the stored credentials and the token.
+    ///
+    /// # Errors
+    /// When there is neither, or they belong to different clusters.
+    pub(crate) fn new(
+        config: &Config,
+        stored: Option<StoredCredentials>,
+        token: Option<JoinToken>,
+        by_key: Option<KeyHolder>,
+    ) -> Result<Self, AgentError> {
         let authority = match (&stored, &token) {
             (Some(stored), Some(token)) if stored.authority != token.authority => {
                 return Err(AgentError::Enrol(
@@ -127,6 +140,13 @@ impl Entry {
             authority,
             addresses,
         })
+    }
+
+    /// The stored credentials, unless they have expired.
+    pub(crate) fn valid_credentials(&self, wall: &WallClock) -> Option<Credentials> {
+        let (credentials, _) = self.credentials.as_ref()?;
+        let is_valid = credentials.valid_until().is_some_and(|until| until > wall());
+        is_valid.then(|| credentials.clone().with_wall_clock(Arc::clone(wall)))
     }
 
     /// What enrols `config`'s vendor.

@@ -1,13 +1,16 @@
 //! Logs the leader's health findings about this vendor. The vendor's owner may have no access to the store's status.
 
+use crate::agent::Agent;
 use crate::sync::{Shared, lock};
+use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::time::Instant;
-use ullage_model::health::Finding;
+use ullage_model::health::{Code, Finding};
 use ullage_model::health_log::FindingLog;
 
 pub(crate) struct Findings {
     started: Instant,
     log: Shared<FindingLog>,
+    unreachable: AtomicBool,
 }
 
 impl Default for Findings {
@@ -15,13 +18,24 @@ impl Default for Findings {
         Self {
             started: Instant::now(),
             log: Shared::default(),
+            unreachable: AtomicBool::new(false),
         }
+    }
+}
+
+impl Agent {
+    /// Whether the leader last reported that no gateway can connect to this vendor.
+    #[must_use]
+    pub fn is_unreachable(&self) -> bool {
+        self.findings.unreachable.load(Ordering::Relaxed)
     }
 }
 
 impl Findings {
     /// Logs what has changed since the previous heartbeat.
     pub(crate) fn report(&self, current: &[Finding]) {
+        let unreachable = current.iter().any(|finding| finding.is(Code::VendorUnreachable));
+        self.unreachable.store(unreachable, Ordering::Relaxed);
         let changes = lock(&self.log).update(current, self.started.elapsed());
         for Finding {
             code,

@@ -176,6 +176,10 @@ impl Agent {
                     return Ok(());
                 }
                 Ok(Err(MetadError::Refused(reason))) => return Err(AgentError::Metad(reason)),
+                // These may be the metadata from before a restore, which only a heartbeat reveals.
+                Ok(Err(MetadError::Removed(_))) if self.vendor().is_some() && self.life().founded > 0 => {
+                    return Ok(());
+                }
                 Ok(Err(MetadError::Removed(vendor))) => {
                     let folders = self.config.folders();
                     return Err(AgentError::Removed { vendor, folders });
@@ -221,6 +225,10 @@ impl Agent {
                         }
                     }
                     interval
+                }
+                Ok(Err(MetadError::Removed(vendor))) => {
+                    self.removal.report(vendor);
+                    RETRY_PAUSE
                 }
                 Ok(Err(MetadError::Unknown(vendor))) => {
                     self.standing.unknown(vendor);

@@ -196,6 +196,7 @@ impl Service {
             if agent.workers == Workers::Threads {
                 running.spawn(until(stop.clone(), answer_forever(Arc::clone(&agent))));
             }
+            running.spawn(crate::removal::watch(Arc::clone(&agent), stop.clone()));
             let (end_agent, ending) = watch::channel(false);
             running.spawn(Arc::clone(&agent).run(ending));
             Ok(Self {

@@ -187,6 +187,8 @@ pub(super) fn print_invitation(answer: &Value) -> anyhow::Result<()> {
          name\nthe file by `join_token_file` in the agent's settings (or --join-token-file):\n"
     );
     println!("{token}");
+    eprintln!("\nOr send this command to the owner of the disk, who then needs no settings file:\n");
+    eprintln!("    ullage vendor join {token} DIRECTORY");
     Ok(())
 }
 

@@ -7,10 +7,10 @@ pub mod metad;
 mod recover;
 mod root_keys;
 mod show;
-mod signals;
+pub mod signals;
 pub mod vendor_agent;
 
-pub use layers::secret;
+pub use layers::{check_address, secret};
 
 use std::path::PathBuf;
 

@@ -207,7 +207,8 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     })
 }
 
-fn random_bytes() -> [u8; 32] {
+/// Random bytes from the operating system.
+pub fn random_bytes() -> [u8; 32] {
     let mut bytes = [0; 32];
     rand::RngCore::fill_bytes(&mut OsRng.unwrap_err(), &mut bytes);
     bytes

@@ -74,6 +74,11 @@ pub trait AgentClient: Send + Sync + fmt::Debug {
         None
     }
 
+    /// Whether `to` responds at `address`, which it need not have registered, within `timeout`.
+    fn ping_at(&self, _to: VendorId, _address: String, _timeout: Duration) -> BoxFuture<'static, bool> {
+        Box::pin(std::future::ready(false))
+    }
+
     /// Measures the path to `to`; `None` when there is nothing to be measured.
     fn probe(&self, _to: VendorId) -> Option<BoxFuture<'static, Result<Echo, ChunkRefusal>>> {
         None

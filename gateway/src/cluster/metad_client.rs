@@ -8,6 +8,7 @@ use futures::stream::BoxStream;
 use std::{fmt, io};
 use ullage_model::command::{Command, Reply};
 use ullage_model::ids::SessionId;
+use ullage_model::wire::address_check::{AddressCheckOrders, AddressCheckReport};
 use ullage_model::wire::enrol::{InviteReply, InviteRequest};
 use ullage_model::wire::members::{MembersReply, MembersRequest};
 use ullage_model::wire::metad::{
@@ -63,6 +64,10 @@ pub trait MetadClient: Send + Sync + fmt::Debug {
     }
     /// Makes a one-time token with which a vendor joins.
     fn invite(&self, request: InviteRequest) -> Answered<'_, InviteReply>;
+    /// Reports the results of address checks, and returns the next ones. A gateway without a network gets none.
+    fn exchange_address_checks(&self, _report: AddressCheckReport) -> Answered<'_, AddressCheckOrders> {
+        Box::pin(std::future::ready(Ok(AddressCheckOrders::default())))
+    }
     /// A backup of the metadata. Any node that has caught up answers.
     fn backup(&self) -> Answered<'_, BackupBytes>;
 }

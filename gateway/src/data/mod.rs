@@ -1,6 +1,7 @@
 //! The data path: bodies become chunks at vendors, and chunks become bodies. It knows users by id and buckets by
 //! row, and no protocol.
 
+mod address_checks;
 pub mod chunker;
 pub mod engine;
 pub mod get;

@@ -7,6 +7,7 @@ mod prices;
 
 mod classes;
 mod data;
+mod departures;
 mod metadata;
 mod metric;
 mod monitor;
@@ -70,6 +71,7 @@ impl Metad {
         vendors::check(&inputs, &mut findings)?;
         reachability::check(&inputs, &mut findings);
         scrubs::check(&inputs, &mut findings);
+        departures::check(&inputs, &mut findings)?;
         services::check(&inputs, &mut findings)?;
         keep_free::check(&inputs, &mut findings);
         paused::check(&inputs, &mut findings)?;

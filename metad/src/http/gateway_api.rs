@@ -172,7 +172,7 @@ fn vendor_checks(api: Api<State>) -> Api<State> {
 }
 
 /// A call that the leader answers.
-fn led<Req, Resp>(
+pub(super) fn led<Req, Resp>(
     api: Api<State>,
     path: &'static str,
     handler: fn(Arc<Metad>, Acting, Req) -> Answer<Resp>,

@@ -9,6 +9,7 @@ mod forward;
 mod gateway_api;
 mod join;
 mod metrics;
+mod owner_api;
 
 pub use metrics::CallMetrics;
 pub use ullage_transport::health::PUBLIC_ROUTES;
@@ -73,6 +74,12 @@ pub const ROUTES: &[Route] = &[
     route(routes::JUDGE, Callers::VENDOR, SMALL_CALL_BYTES),
     route(routes::COMPARE, Callers::VENDOR, SMALL_CALL_BYTES),
     route(routes::OFFER, VENDORS, VENDOR_CALL_BYTES),
+    route(routes::OWN_STATUS, VENDORS, SMALL_CALL_BYTES),
+    route(routes::OWN_EARNINGS, Callers::VENDOR, SMALL_CALL_BYTES),
+    route(routes::DEPARTURE, VENDORS, SMALL_CALL_BYTES),
+    route(routes::OBSERVED_ADDRESS, Callers::VENDOR, SMALL_CALL_BYTES),
+    route(routes::CHECK_ADDRESSES, VENDORS, SMALL_CALL_BYTES),
+    route(routes::ADDRESS_CHECKS, GATEWAYS, SMALL_CALL_BYTES),
     route(PUBLISH, Callers::METAD, SMALL_CALL_BYTES),
     route(DISK, Callers::METAD, SMALL_CALL_BYTES),
 ];
@@ -115,7 +122,7 @@ pub fn router(metad: &Arc<Metad>, metrics: CallMetrics) -> Router {
     let services = join::add(backup_api::add(agent_api::add(gateway_api::add(Api::new(
         state.clone(),
     )))));
-    let services = services
+    let services = owner_api::add(services)
         .into_router()
         .layer(from_fn_with_state(Arc::clone(&state.admission), admission::admit));
     // What Raft says must not wait behind what others ask.

@@ -1,6 +1,7 @@
 //! Leader-only work: observe, then propose. Each duty looks at the applied state and proposes bounded
 //! commands; `decide` alone settles what becomes of them.
 
+pub(crate) mod address_checks;
 pub mod allocate;
 pub(crate) mod audits;
 pub mod duties;

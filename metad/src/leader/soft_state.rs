@@ -80,6 +80,8 @@ pub struct SoftState {
     registering: Mutex<Vec<PublicKey>>,
     /// Vendors that were told to end.
     pub leaving: Leaving,
+    /// Addresses that vendors want checked before they register them.
+    pub(crate) address_checks: super::address_checks::AddressChecks,
     /// Scrub orders that vendors have not confirmed.
     pub(crate) scrubs: Scrubs,
     /// Which vendors the gateways can connect to.

@@ -14,6 +14,7 @@ mod leave;
 mod lifecycle_metrics;
 mod member_calls;
 mod offers;
+mod owner_calls;
 mod prices;
 mod reachability;
 mod remembering;

@@ -45,6 +45,7 @@ pub mod close;
 pub mod cluster;
 pub mod copies;
 pub mod damage;
+pub mod departure;
 pub mod epoch;
 pub mod fits;
 pub mod invariants;

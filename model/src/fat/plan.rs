@@ -32,30 +32,42 @@ pub fn drain<R: Read>(
 ) -> Result<Reply, Stop> {
     check_level(step)?;
     let row = vendor::require_admitted(step, id)?;
-    let before = query::vendor_plan(step, id)?;
     if drain && !forced {
         check_classes(step, &row)?;
     }
     if !drain {
         audit::forgive(step, id)?;
     }
+    set_drain(step, &row, drain, forced)?;
+    Ok(Reply::Done)
+}
+
+/// Starts or ends a drain without any check.
+pub(super) fn set_drain<R: Read>(
+    step: &mut Step<'_, R>,
+    row: &VendorRow,
+    drain: bool,
+    forced: bool,
+) -> Result<(), StoreError> {
+    let id = row.vendor;
+    let before = query::vendor_plan(step, id)?;
     let now = step.at.cluster_time;
     let mut plan = VendorPlan {
         drain: drain.then(|| before.drain.unwrap_or(now)),
         forced: drain && forced,
         ..before
     };
-    let (was, is) = (before.copies_are(&row), plan.copies_are(&row));
+    let (was, is) = (before.copies_are(row), plan.copies_are(row));
     if is != was {
         plan.sweep = Some(Sweep::default());
     }
     past::vendor_turns(step, id, was, is)?;
     put(step, id, &plan);
-    Ok(Reply::Done)
+    Ok(())
 }
 
 /// Refuses to take `leaving` away if a class that can be kept now could not be kept then.
-fn check_classes(rows: &impl Read, leaving: &VendorRow) -> Result<(), Stop> {
+pub(super) fn check_classes(rows: &impl Read, leaving: &VendorRow) -> Result<(), Stop> {
     let mut there = Vec::new();
     for row in query::vendor_rows(rows)? {
         let is_there = matches!(row.state, VendorState::Healthy | VendorState::Stale);

@@ -65,6 +65,9 @@ impl Repeat {
             | routes::STATUS
             | routes::JUDGE
             | routes::COMPARE
+            | routes::OWN_STATUS
+            | routes::OWN_EARNINGS
+            | routes::OBSERVED_ADDRESS
             | routes::UPKEEP => Self::Question,
             routes::SESSION_OPEN
             | routes::SESSION_RENEW
@@ -73,6 +76,9 @@ impl Repeat {
             | routes::REPORT_DAMAGED
             | routes::REACHABILITY
             | routes::INVITE
+            | routes::ADDRESS_CHECKS
+            | routes::CHECK_ADDRESSES
+            | routes::DEPARTURE
             | routes::ENROL
             | routes::REGISTER
             | routes::HEARTBEAT => Self::Idempotent,

@@ -1,5 +1,6 @@
 //! Messages between services, as plain values.
 
+pub mod address_check;
 pub mod agent;
 pub mod audit;
 pub mod chunk;
@@ -10,6 +11,7 @@ pub mod line;
 pub mod members;
 pub mod metad;
 pub mod outbound;
+pub mod owner;
 pub mod probe;
 pub mod proof;
 pub mod reachability;

@@ -50,6 +50,8 @@ pub const UPKEEP: &str = "/v1/upkeep";
 pub const SCRUB: &str = "/v1/scrub";
 /// `ReachabilityReport` → `Done`.
 pub const REACHABILITY: &str = "/v1/reachability";
+/// `AddressCheckReport` → `AddressCheckOrders`.
+pub const ADDRESS_CHECKS: &str = "/v1/address-checks";
 /// `Done` → a backup of the metadata, as docs/formats.md gives it, which streams.
 pub const BACKUP: &str = "/v1/backup";
 
@@ -67,6 +69,16 @@ pub const JUDGE: &str = "/v1/vendor/judge";
 pub const COMPARE: &str = "/v1/vendor/compare";
 /// `OfferRequest` → `OfferReply`.
 pub const OFFER: &str = "/v1/vendor/offer";
+/// `Done` → `OwnStatus`.
+pub const OWN_STATUS: &str = "/v1/vendor/status";
+/// `EarningsRequest` → `EarningsPage`.
+pub const OWN_EARNINGS: &str = "/v1/vendor/earnings";
+/// `DepartureRequest` → `OwnStatus`.
+pub const DEPARTURE: &str = "/v1/vendor/departure";
+/// `Done` → `ObservedAddress`.
+pub const OBSERVED_ADDRESS: &str = "/v1/vendor/observed-address";
+/// `AddressCheck` → `AddressCheckResult`.
+pub const CHECK_ADDRESSES: &str = "/v1/vendor/check-addresses";
 
 /// A vendor agent's, for gateways and vendors: a chunk. The request body is one framed message
 /// (`ullage_transport::frame`), the `ChunkHeader`; then the stored bytes, `units::stored_bytes` of the header's

@@ -349,7 +349,15 @@ impl DataDir {
     /// # Errors
     /// When the file cannot be read.
     pub(crate) fn credentials(&self) -> Result<Option<StoredCredentials>, AgentError> {
-        let path = self.path.join(CREDENTIALS);
+        Self::read_credentials(&self.path)
+    }
+
+    /// The credentials in the data directory `directory`, which another process may have locked.
+    ///
+    /// # Errors
+    /// When the file cannot be read.
+    pub(crate) fn read_credentials(directory: &Path) -> Result<Option<StoredCredentials>, AgentError> {
+        let path = directory.join(CREDENTIALS);
         let file = read_json::<CredentialsFile>(&path)?;
         file.as_ref()
             .map(StoredCredentials::try_from)

@@ -186,6 +186,25 @@ impl AgentClient for NetworkAgents {
         Some(ping.boxed())
     }
 
+    fn ping_at(&self, to: VendorId, address: String, timeout: Duration) -> BoxFuture<'static, bool> {
+        let client = self.client.clone();
+        let target = Target {
+            address,
+            expect: Expect::Exactly(Identity::Vendor(to)),
+            // No other request uses this lane, so the connection can be dropped afterwards.
+            lane: u8::MAX,
+        };
+        Box::pin(async move {
+            let response: Result<ProbeCookie, CallError<ChunkRefusal>> =
+                client.call(&target, routes::PROBE_COOKIE, &Done, timeout).await;
+            client.forget(&target);
+            !matches!(
+                response,
+                Err(CallError::NotSent { .. } | CallError::Unknown { .. })
+            )
+        })
+    }
+
     fn probe(&self, to: VendorId) -> Option<BoxFuture<'static, Result<Echo, ChunkRefusal>>> {
         let target = self.target(to, LANE_CALLS)?;
         let prober = Arc::clone(&self.prober);

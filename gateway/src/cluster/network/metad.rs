@@ -14,6 +14,7 @@ use ullage_model::codec::{self, Versioned};
 use ullage_model::command::{Command, Reply};
 use ullage_model::ids::SessionId;
 use ullage_model::limits::{COMMANDS_TOGETHER, COMMANDS_TOGETHER_BYTES, QUERIES_TOGETHER};
+use ullage_model::wire::address_check::{AddressCheckOrders, AddressCheckReport};
 use ullage_model::wire::enrol::{InviteReply, InviteRequest};
 use ullage_model::wire::members::{MembersReply, MembersRequest};
 use ullage_model::wire::metad::{
@@ -305,6 +306,10 @@ impl MetadClient for NetworkMetad {
 
     fn invite(&self, request: InviteRequest) -> Answered<'_, InviteReply> {
         async move { self.ask(routes::INVITE, &request, METAD_PATIENCE).await }.boxed()
+    }
+
+    fn exchange_address_checks(&self, report: AddressCheckReport) -> Answered<'_, AddressCheckOrders> {
+        async move { self.ask(routes::ADDRESS_CHECKS, &report, METAD_PATIENCE).await }.boxed()
     }
 
     fn backup(&self) -> Answered<'_, BackupBytes> {

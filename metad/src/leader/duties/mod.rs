@@ -6,6 +6,7 @@ mod accounts;
 mod audits;
 mod checkouts;
 mod clock;
+mod departures;
 mod drained;
 mod lifecycle;
 mod members;
@@ -87,6 +88,7 @@ fn all() -> Vec<(&'static str, Box<dyn Duty>)> {
         ("accounts", Box::<accounts::Accounts>::default()),
         ("silent_vendors", Box::new(vendors::SilentVendors)),
         ("drained_vendors", Box::new(drained::DrainedVendors)),
+        ("departures", Box::<departures::Departures>::default()),
         ("ended_sessions", Box::<sessions::EndedSessions>::default()),
         ("releases", Box::new(releases::Releases)),
         ("checkouts", Box::new(checkouts::Checkouts)),

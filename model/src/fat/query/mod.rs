@@ -5,6 +5,7 @@ mod accounts;
 mod audits;
 mod checkout;
 mod cluster;
+mod earnings;
 mod leases;
 mod past;
 mod release;
@@ -20,6 +21,7 @@ pub use cluster::{
     Counts, backup_time, class, classes, cluster, cluster_time, counters, counts, defined_class, directory,
     inline, invite, invites, is_unused, issuers, kek_value, keks, life, member, members, quarantine_ends,
 };
+pub use earnings::earnings;
 pub use leases::{
     LeaseWithRows, closed_leases, count_session_leases, judge, lease, lease_rows, lease_to_recall, leases,
     leases_to_confirm, open_leases, recallable_leases, session_leases,

@@ -1,0 +1,195 @@
+//! What a vendor's owner can see and change: see [`ullage_model::wire::owner`]. A revoked vendor can still read its status
+//! and earnings until its certificate expires.
+
+use super::{Metad, unavailable};
+use crate::leader::leadership::Leadership;
+use ullage_model::command::{Command, Reply};
+use ullage_model::fat::departure::{self, DEPARTURE_LEVEL, DepartureChange};
+use ullage_model::fat::rows::{VendorRow, VendorState};
+use ullage_model::fat::{move_controls, query};
+use ullage_model::ids::VendorId;
+use ullage_model::rejection::{Rejection, check_level};
+use ullage_model::store::{Read, StoreError};
+use ullage_model::wire::address_check::{
+    ADDRESSES_PER_CHECK, AddressCheck, AddressCheckOrders, AddressCheckReport, AddressCheckResult,
+};
+use ullage_model::wire::metad::MetadError;
+use ullage_model::wire::owner::{
+    DepartureObstacle, DepartureRequest, EarningsPage, EarningsRequest, OwnSpace, OwnStatus,
+};
+use ullage_model::wire::reachability::REACHABILITY_LEVEL;
+
+/// A DNS name and a port fit.
+const ADDRESS_BYTES_MAX: usize = 260;
+
+impl Metad {
+    /// The status of `vendor`.
+    ///
+    /// # Errors
+    /// When this node does not lead, the vendor is unknown, or the store fails.
+    pub(crate) async fn own_status(&self, vendor: VendorId) -> Result<OwnStatus, MetadError> {
+        let leadership = self.leading().await?;
+        let state = self.stale();
+        let rows = state.snapshot();
+        let row = query::vendor(&rows, vendor).map_err(unavailable)?;
+        let row = row.ok_or(Rejection::NoSuchVendor(vendor))?;
+        self.read_own_status(&leadership, &rows, row).map_err(unavailable)
+    }
+
+    fn read_own_status(
+        &self,
+        leadership: &Leadership,
+        rows: &impl Read,
+        row: VendorRow,
+    ) -> Result<OwnStatus, StoreError> {
+        let vendor = row.vendor;
+        let seen = leadership.soft.vendor(vendor);
+        let mut space = OwnSpace::default();
+        for (class, room) in query::rooms(rows, vendor)? {
+            let unused = room.capacity.saturating_sub(room.used + room.erasing);
+            let reported = seen.as_ref().and_then(|seen| seen.free.get(&class));
+            space.capacity += room.capacity;
+            space.used += room.used;
+            space.erasing += room.erasing;
+            space.free += reported.map_or(unused, |reported| unused.min(*reported));
+        }
+        let departure = departure::get(rows, vendor)?;
+        let obstacle = match departure {
+            Some(_) => self.departure_obstacle(leadership, rows, &row, space.used)?,
+            None => None,
+        };
+        let ports = leadership.soft.reachability.gateway_ports(self.clock().now());
+        Ok(OwnStatus {
+            vendor,
+            state: row.state,
+            gateways_accept_vendors: !ports.addresses.is_empty(),
+            space,
+            traffic: None,
+            audits: query::standing(rows, vendor)?.audits,
+            availability: query::availability(rows, vendor)?,
+            probation_audits_left: None,
+            is_draining: query::vendor_plan(rows, vendor)?.drain.is_some(),
+            departure,
+            obstacle,
+            findings: leadership.health.findings_about(vendor),
+            name: row.name,
+            characteristics: row.characteristics,
+        })
+    }
+
+    fn departure_obstacle(
+        &self,
+        leadership: &Leadership,
+        rows: &impl Read,
+        row: &VendorRow,
+        used: u64,
+    ) -> Result<Option<DepartureObstacle>, StoreError> {
+        let seen = leadership.soft.vendor(row.vendor);
+        let is_stalled = || {
+            let moves = leadership.moves.lock();
+            !moves.waiting.is_empty() && moves.tally.drain_rate(self.clock().now()) == 0
+        };
+        Ok(if row.state == VendorState::Revoked {
+            None
+        } else if seen.is_some_and(|seen| seen.quarantined.copies > 0) {
+            Some(DepartureObstacle::QuarantinedCopies)
+        } else if query::vendor_plan(rows, row.vendor)?.drain.is_none() {
+            Some(DepartureObstacle::NoReplacement)
+        } else if used > 0 && move_controls::get(rows)?.repair.paused {
+            Some(DepartureObstacle::RepairPaused)
+        } else if row.state != VendorState::Healthy {
+            Some(DepartureObstacle::Offline)
+        } else {
+            (used > 0 && is_stalled()).then_some(DepartureObstacle::NoReplacement)
+        })
+    }
+
+    /// Starts or cancels the departure of `vendor`, and returns its status afterwards.
+    ///
+    /// # Errors
+    /// When this node does not lead, the vendor is unknown or revoked, or the format level is too low.
+    pub(crate) async fn change_departure(
+        &self,
+        vendor: VendorId,
+        request: DepartureRequest,
+    ) -> Result<OwnStatus, MetadError> {
+        self.leading().await?;
+        self.require_level(DEPARTURE_LEVEL)?;
+        let row = self.admitted_vendor(vendor)?;
+        let current = departure::get(&**self.stale(), vendor).map_err(unavailable)?;
+        if current.is_some() != request.leave {
+            let change = match request.leave {
+                true => DepartureChange::Request,
+                false => DepartureChange::Cancel,
+            };
+            let reply = self.propose(&Command::ChangeDeparture { vendor, change }).await?;
+            if let Reply::Refused(rejection) = reply {
+                return Err(rejection.into());
+            }
+            tracing::info!(target: "ullage_audit", %vendor, name = row.name, ?change, "departure changed by the vendor's owner");
+            self.wake();
+        }
+        self.own_status(vendor).await
+    }
+
+    /// One page of the accounts of `vendor`. Any node responds.
+    ///
+    /// # Errors
+    /// When the read cannot be confirmed, or the store fails.
+    pub(crate) async fn own_earnings(
+        &self,
+        vendor: VendorId,
+        request: EarningsRequest,
+    ) -> Result<EarningsPage, MetadError> {
+        let state = self.reads.linearizable().await?;
+        let page = self.offload(move || query::earnings(&state.snapshot(), vendor, request.from));
+        page.await?.map_err(unavailable)
+    }
+
+    /// Starts or polls a check of addresses at which `vendor` may be reachable.
+    ///
+    /// # Errors
+    /// When this node does not lead, the vendor is unknown or revoked, the request is out of bounds, or the format level
+    /// is too low.
+    pub(crate) async fn check_addresses(
+        &self,
+        vendor: VendorId,
+        request: AddressCheck,
+    ) -> Result<AddressCheckResult, MetadError> {
+        let is_invalid = |address: &String| address.len() > ADDRESS_BYTES_MAX || !address.contains(':');
+        if request.addresses.len() > ADDRESSES_PER_CHECK || request.addresses.iter().any(is_invalid) {
+            let limit = format!(
+                "a check takes at most {ADDRESSES_PER_CHECK} addresses (HOST:PORT) of {ADDRESS_BYTES_MAX} bytes"
+            );
+            return Err(Rejection::Invalid(limit).into());
+        }
+        let leadership = self.leading().await?;
+        self.require_level(REACHABILITY_LEVEL)?;
+        let now = self.clock().now();
+        // A vendor that has just enrolled sends no heartbeats until the check has ended. It has registered no devices
+        // and gets no writes, so it need not be reported as offline meanwhile.
+        if self.admitted_vendor(vendor)?.devices.is_empty() {
+            leadership.soft.registered(vendor, now);
+        }
+        leadership.soft.address_checks.poll(vendor, request, now)
+    }
+
+    /// Records the results of the address checks of `gateway`, and returns its next ones.
+    ///
+    /// # Errors
+    /// When this node does not lead.
+    pub(crate) async fn exchange_address_checks(
+        &self,
+        gateway: u64,
+        report: AddressCheckReport,
+    ) -> Result<AddressCheckOrders, MetadError> {
+        let leadership = self.leading().await?;
+        let checks = &leadership.soft.address_checks;
+        Ok(checks.exchange(gateway, report, self.clock().now()))
+    }
+
+    fn require_level(&self, needed: u32) -> Result<(), MetadError> {
+        let cluster = query::cluster(&**self.stale()).map_err(unavailable)?;
+        Ok(check_level(cluster.map_or(0, |row| row.format_level), needed)?)
+    }
+}

@@ -1,0 +1,182 @@
+//! A vendor that leaves at its owner's request: it is drained, and removed when it is empty.
+//!
+//! The request is a row of its own beside the vendor's plan, because an owner may do less than an operator. The drain is
+//! never forced, so it starts only when the storage classes can be satisfied without the vendor. Cancelling the request
+//! ends a drain only if the request started it, and never resets the vendor's audit record.
+
+use crate::codec::versioned;
+use crate::command::Reply;
+use crate::fat::rows::{LeaseState, VendorRow, VendorState};
+use crate::fat::{keys, plan, query, vendor};
+use crate::ids::VendorId;
+use crate::rejection::check_level;
+use crate::step::{ReadRows as _, Step, Stop};
+use crate::store::{Column, KeyRange, Read, StoreError};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+/// Vendors can leave by themselves from this format level on.
+pub const DEPARTURE_LEVEL: u32 = 7;
+/// `Column::Vendors`: this prefix, then the vendor's id.
+const DEPARTURES: &[u8] = b"X";
+
+/// An owner's request to leave.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DepartureRow {
+    /// Bytes that the vendor stored when the request was made.
+    pub initial_bytes: u64,
+    /// The vendor is drained only because of this request.
+    pub owns_drain: bool,
+    /// The vendor was emptied and removed.
+    pub completed: bool,
+}
+
+versioned!(DepartureRow);
+
+/// A change to a vendor's departure. Each can be repeated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DepartureChange {
+    /// The owner asks to leave.
+    Request,
+    /// The owner withdraws the request.
+    Cancel,
+    /// The leader starts the drain or removes the vendor, if [`can_advance`] still holds.
+    Advance,
+}
+
+fn key(vendor: VendorId) -> Bytes {
+    [DEPARTURES, &vendor.0.to_be_bytes()].concat().into()
+}
+
+/// The departure of `vendor`, if its owner has requested one.
+///
+/// # Errors
+/// When the store fails.
+pub fn get(rows: &impl Read, vendor: VendorId) -> Result<Option<DepartureRow>, StoreError> {
+    rows.row(Column::Vendors, &key(vendor))
+}
+
+/// The vendors that have asked to leave and are still members.
+///
+/// # Errors
+/// When the store fails.
+pub fn pending(rows: &impl Read) -> Result<Vec<VendorRow>, StoreError> {
+    let found = rows.rows::<DepartureRow>(Column::Vendors, &KeyRange::prefix(DEPARTURES), usize::MAX)?;
+    let mut pending = Vec::new();
+    for (key, _) in found.into_iter().filter(|(_, row)| !row.completed) {
+        let id = keys::tail(&key).map(u64::from_be_bytes);
+        let id = id.ok_or_else(|| StoreError::Inconsistent("a departure has no vendor id".to_owned()))?;
+        let row = query::vendor(rows, VendorId(id))?;
+        pending.extend(row.filter(|row| row.state != VendorState::Revoked));
+    }
+    Ok(pending)
+}
+
+/// Whether the drain of a departing vendor can start, or has finished.
+///
+/// # Errors
+/// When the store fails.
+pub fn can_advance(rows: &impl Read, row: &VendorRow) -> Result<bool, StoreError> {
+    if query::vendor_plan(rows, row.vendor)?.drain.is_some() {
+        return is_empty(rows, row);
+    }
+    match plan::check_classes(rows, row) {
+        Ok(()) => Ok(true),
+        Err(Stop::Rejected(_)) => Ok(false),
+        Err(Stop::Store(error)) => Err(error),
+    }
+}
+
+/// Whether the vendor holds no copy and can get none. A dead vendor confirms neither deletions nor closed leases, so
+/// those are not waited for.
+fn is_empty(rows: &impl Read, row: &VendorRow) -> Result<bool, StoreError> {
+    let rooms = query::rooms(rows, row.vendor)?;
+    if rooms.iter().any(|(_, room)| room.used > 0) {
+        return Ok(false);
+    }
+    if row.state != VendorState::Dead {
+        return Ok(rooms
+            .iter()
+            .all(|(_, room)| room.leased == 0 && room.erasing == 0));
+    }
+    let leases = query::leases(rows)?;
+    let open = leases.iter().filter(|(lease, _)| lease.state == LeaseState::Open);
+    let mut shares = open.flat_map(|(_, shares)| shares);
+    Ok(!shares.any(|(vendor, share)| *vendor == row.vendor && share.locked > share.settled))
+}
+
+/// Applies `change` to the departure of the vendor `id`.
+///
+/// # Errors
+/// Refused below [`DEPARTURE_LEVEL`], and when the vendor does not exist or is revoked.
+pub fn change<R: Read>(step: &mut Step<'_, R>, id: VendorId, change: DepartureChange) -> Result<Reply, Stop> {
+    check_level(step.level, DEPARTURE_LEVEL)?;
+    let row = vendor::require_admitted(step, id)?;
+    match (change, get(step, id)?) {
+        (DepartureChange::Request, None) => {
+            let departure = DepartureRow {
+                initial_bytes: query::rooms(step, id)?.iter().map(|(_, room)| room.used).sum(),
+                owns_drain: false,
+                completed: false,
+            };
+            step.put(Column::Vendors, key(id), &departure);
+            // Only the leader removes a vendor, because only it knows about quarantined copies.
+            if query::vendor_plan(step, id)?.drain.is_none() {
+                advance(step, &row, departure)?;
+            }
+        }
+        (DepartureChange::Advance, Some(departure)) => advance(step, &row, departure)?,
+        (DepartureChange::Cancel, Some(departure)) => {
+            step.delete(Column::Vendors, key(id));
+            if departure.owns_drain && query::standing(step, id)?.distrusted.is_none() {
+                plan::set_drain(step, &row, false, false)?;
+            }
+        }
+        (DepartureChange::Request, Some(_)) | (DepartureChange::Advance | DepartureChange::Cancel, None) => {}
+    }
+    Ok(Reply::Done)
+}
+
+fn advance<R: Read>(
+    step: &mut Step<'_, R>,
+    row: &VendorRow,
+    mut departure: DepartureRow,
+) -> Result<(), Stop> {
+    if !can_advance(step, row)? {
+        return Ok(());
+    }
+    if query::vendor_plan(step, row.vendor)?.drain.is_some() {
+        vendor::revoke(step, row.vendor)?;
+        departure.completed = true;
+    } else {
+        plan::set_drain(step, row, true, false)?;
+        departure.owns_drain = true;
+    }
+    step.put(Column::Vendors, key(row.vendor), &departure);
+    Ok(())
+}
+
+/// An operator starts or ends a drain. Starting takes the drain over from the owner, and ending cancels the departure.
+///
+/// # Errors
+/// As [`plan::drain`].
+pub fn drain_by_operator<R: Read>(
+    step: &mut Step<'_, R>,
+    id: VendorId,
+    drain: bool,
+    forced: bool,
+) -> Result<Reply, Stop> {
+    let reply = plan::drain(step, id, drain, forced)?;
+    match get(step, id)? {
+        Some(departure) if drain => {
+            let departure = DepartureRow {
+                owns_drain: false,
+                ..departure
+            };
+            step.put(Column::Vendors, key(id), &departure);
+        }
+        Some(_) => step.delete(Column::Vendors, key(id)),
+        None => {}
+    }
+    Ok(reply)
+}

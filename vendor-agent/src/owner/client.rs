@@ -1,0 +1,98 @@
+//! The owner's requests to the metadata service. They use the certificate in the data directory and take no lock, so
+//! they work whether or not the agent runs.
+
+use super::{OwnerError, number};
+use crate::config::Config;
+use crate::device::data_dir::DataDir;
+use crate::enrol::Entry;
+use crate::network::NetworkMetad;
+use crate::run::RunEnvironment;
+use futures::future::BoxFuture;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use ullage_model::cluster_time::WallTime;
+use ullage_model::codec::Versioned;
+use ullage_model::wire::metad::{Done, MetadError};
+use ullage_model::wire::owner::{DepartureRequest, EarningsPage, EarningsRequest, OwnStatus};
+use ullage_model::wire::routes;
+use ullage_transport::client::{Client, ClientLimits};
+use ullage_transport::credentials::Credentials;
+
+/// For one request with all its attempts.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
+const RATE_LIMIT_PAUSE: Duration = Duration::from_millis(500);
+
+/// A client of the metadata service that acts as one vendor.
+pub struct OwnerClient {
+    metad: NetworkMetad,
+    pub(super) credentials: Credentials,
+}
+
+impl OwnerClient {
+    /// The client of the vendor whose data directory `config` names.
+    ///
+    /// # Errors
+    /// When the directory has no valid certificate.
+    pub fn open(config: &Config, environment: &RunEnvironment) -> Result<Self, OwnerError> {
+        let stored = DataDir::read_credentials(&config.data)?.ok_or(OwnerError::NotJoined)?;
+        let entry = Entry::new(config, Some(stored), None, None)?;
+        let credentials = entry.valid_credentials(&environment.wall);
+        let credentials = credentials.ok_or(OwnerError::CertificateExpired)?;
+        let network = Arc::clone(&environment.network);
+        let client = Client::new(network, credentials.clone(), ClientLimits::default());
+        Ok(Self {
+            metad: NetworkMetad::new(client, entry.addresses, number((environment.random)())),
+            credentials,
+        })
+    }
+
+    pub(super) async fn call<Req, Resp>(&self, path: &str, request: &Req) -> Result<Resp, MetadError>
+    where
+        Req: Versioned + Sync,
+        Resp: Versioned,
+    {
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        loop {
+            match self.metad.call(path, request, REQUEST_TIMEOUT).await {
+                Err(MetadError::Overloaded) if Instant::now() < deadline => sleep(RATE_LIMIT_PAUSE).await,
+                response => return response,
+            }
+        }
+    }
+
+    /// The vendor's status.
+    ///
+    /// # Errors
+    /// When the metadata service refuses or does not respond.
+    #[must_use]
+    pub fn status(&self) -> BoxFuture<'_, Result<OwnStatus, MetadError>> {
+        Box::pin(self.call(routes::OWN_STATUS, &Done))
+    }
+
+    /// Starts or cancels the vendor's departure, and returns its status afterwards.
+    ///
+    /// # Errors
+    /// When the metadata service refuses or does not respond.
+    #[must_use]
+    pub fn set_leaving(&self, leave: bool) -> BoxFuture<'_, Result<OwnStatus, MetadError>> {
+        Box::pin(async move { self.call(routes::DEPARTURE, &DepartureRequest { leave }).await })
+    }
+
+    /// When each of the vendor's accounts opened, and its amount in millionths of the currency.
+    ///
+    /// # Errors
+    /// When the metadata service refuses or does not respond.
+    #[must_use]
+    pub fn earnings(&self) -> BoxFuture<'_, Result<Vec<(WallTime, u64)>, MetadError>> {
+        Box::pin(async move {
+            let (mut accounts, mut next) = (Vec::new(), Some(WallTime(0)));
+            while let Some(from) = next {
+                let page: EarningsPage = self.call(routes::OWN_EARNINGS, &EarningsRequest { from }).await?;
+                accounts.extend(page.accounts);
+                next = page.next;
+            }
+            Ok(accounts)
+        })
+    }
+}

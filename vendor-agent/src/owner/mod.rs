@@ -1,0 +1,106 @@
+//! What `ullage vendor` needs besides a running agent: enrolment as a step of its own, the owner's requests to the
+//! metadata service, and the check whether the vendor is reachable.
+
+mod client;
+mod connectivity;
+
+pub use client::OwnerClient;
+pub use connectivity::{AddressProbe, ProbeResult};
+
+use crate::config::Config;
+use crate::device::data_dir::DataDir;
+use crate::device::mounts::Mounts;
+use crate::enrol::Entry;
+use crate::error::AgentError;
+use crate::opening;
+use crate::run::RunEnvironment;
+use futures::future::BoxFuture;
+use std::path::Path;
+use std::sync::Arc;
+use ullage_model::wire::enrol::JoinToken;
+use ullage_model::wire::metad::MetadError;
+
+/// Why an owner's request failed.
+#[derive(Debug, thiserror::Error)]
+pub enum OwnerError {
+    /// The cause is on this machine.
+    #[error(transparent)]
+    Local(#[from] AgentError),
+    /// The metadata service refused the request or did not respond.
+    #[error(transparent)]
+    Metad(#[from] MetadError),
+    /// The data directory has no credentials.
+    #[error("this vendor has not joined a cluster yet; run `ullage vendor join TOKEN DIRECTORY`")]
+    NotJoined,
+    /// The agent has not run for longer than a certificate is valid.
+    #[error("this vendor's certificate has expired; start the agent, which renews it")]
+    CertificateExpired,
+}
+
+/// Whether the vendor with the data directory `data` has joined a cluster.
+///
+/// # Errors
+/// When its credentials cannot be read.
+pub fn has_joined(data: &Path) -> Result<bool, AgentError> {
+    Ok(DataDir::read_credentials(data)?.is_some())
+}
+
+/// Makes one attempt to give the vendor of `config` a valid certificate, unless it has one. A new vendor needs `token`.
+///
+/// The vendor is registered as outbound-only and without devices, so that nothing is sent to it before its agent starts.
+///
+/// # Errors
+/// When a directory cannot be used, the token belongs to another cluster, or the metadata service refuses or does not
+/// respond. A refusal does not use up the token.
+pub fn enrol(
+    mut config: Config,
+    token: Option<JoinToken>,
+    environment: RunEnvironment,
+) -> BoxFuture<'static, Result<(), OwnerError>> {
+    let RunEnvironment {
+        network,
+        wall,
+        random,
+        workers,
+        ..
+    } = environment;
+    Box::pin(async move {
+        config.outbound_only = true;
+        let (local, seed) = (config.clone(), random());
+        let mut data_dir = workers.blocking(move || open(&local, seed)).await??;
+        let stored = data_dir.credentials()?;
+        if stored.is_none() && token.is_none() {
+            return Err(OwnerError::NotJoined);
+        }
+        let secret = token
+            .as_ref()
+            .filter(|_| stored.is_none())
+            .map(|token| token.secret);
+        let entry = Entry::new(&config, stored, token, None)?;
+        if entry.valid_credentials(&wall).is_some() {
+            return Ok(());
+        }
+        let key = data_dir.key().clone();
+        let enroller = entry.enroller(&config, key, Arc::clone(&network), &wall, number(random()))?;
+        let enrolled = enroller.enrol(secret, Vec::new()).await?;
+        let save = move || {
+            let registered = &enrolled.reply.registered;
+            data_dir.bind(registered.cluster, registered.vendor)?;
+            data_dir.save_credentials(&enrolled.stored)
+        };
+        Ok(workers.blocking(save).await??)
+    })
+}
+
+/// Opens the data directory. A new vendor's devices are created too, so that an unsuitable disk does not cost the token.
+fn open(config: &Config, seed: [u8; 32]) -> Result<DataDir, AgentError> {
+    let mut data_dir = DataDir::open(&config.data, |known| opening::who(config, known, || seed))?;
+    if data_dir.identity()?.is_none() {
+        opening::open_devices(&config.name, &config.device, &mut data_dir, &Mounts::default())?;
+    }
+    Ok(data_dir)
+}
+
+fn number(random: [u8; 32]) -> u64 {
+    random.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
+}
