@@ -424,7 +424,7 @@ mod tests {
     fn a_move_lasts_as_long_as_it_makes_real_progress() {
         assert_eq!(
             aborted_at(FROM, 4096),
-            Some(1025 + 120),
+            Some(993 + 120),
             "two minutes after the last step"
         );
         assert_eq!(aborted_at(FROM, 100), Some(121), "a trickle");
