@@ -6,6 +6,7 @@ use crate::raft::GroupConfig;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::path::PathBuf;
+use ullage_model::fat::lost_after::Timeouts;
 use ullage_model::namespace::lifecycle::Day;
 use ullage_model::{address, units};
 
@@ -63,6 +64,14 @@ const PROCESS_RECENT_BYTES: usize = 128 * 1024 * 1024;
 const PROCESS_WRITE_BUFFER_BYTES: usize = 128 * 1024 * 1024;
 
 impl MetadConfig {
+    /// The timeouts for offline vendors.
+    pub(crate) fn vendor_timeouts(&self) -> Timeouts {
+        Timeouts {
+            dead_ms: self.dead_ms,
+            give_up_ms: self.give_up_ms,
+        }
+    }
+
     /// The same settings for a node that has a process to itself.
     #[must_use]
     pub fn in_its_own_process(self) -> Self {

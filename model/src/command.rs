@@ -351,6 +351,13 @@ pub enum Command {
         /// The change.
         change: crate::fat::departure::DepartureChange,
     },
+    /// Sets how long a vendor may be offline before it is declared lost. From format level 7 on.
+    SetLostAfter {
+        /// The vendor.
+        vendor: VendorId,
+        /// In ms; 0 returns to the cluster's timeout.
+        offline_ms: u64,
+    },
 }
 
 /// See [`Command::AddCopy`].
@@ -404,6 +411,7 @@ impl Command {
             Self::ChangeDeparture { .. } => crate::fat::departure::DEPARTURE_LEVEL,
             Self::ReadmitVendor(_) => crate::admin::ADMIN_LEVEL,
             Self::ControlMoves { .. } => MOVE_CONTROLS_LEVEL,
+            Self::SetLostAfter { .. } => crate::fat::lost_after::LOST_AFTER_LEVEL,
             _ => 1,
         }
     }

@@ -166,6 +166,7 @@ fn transition<R: Read>(step: &mut Step<'_, R>, command: &Command) -> Result<Repl
             less,
             more,
         } => fat::reservation::place(step, *reservation, less, more),
+        Command::SetLostAfter { vendor, offline_ms } => fat::lost_after::set(step, *vendor, *offline_ms),
         Command::ControlMoves { kind, change } => fat::move_controls::change(step, *kind, *change),
         Command::SettleAccounts { now } => fat::account::settle(step, *now),
         Command::Lifecycle(due) => namespace::lifecycle::take_step(step, due),

@@ -114,6 +114,10 @@ codes! {
     VendorInMaintenance = "vendor_in_maintenance", Info, unhealthy: true;
     /// A vendor's owner has asked to leave the cluster.
     VendorLeaving = "vendor_leaving", Info, unhealthy: false;
+    /// A vendor has used most of its monthly traffic, and takes no new data.
+    VendorNearTrafficLimit = "vendor_near_traffic_limit", Info, unhealthy: false;
+    /// A vendor has reached its monthly traffic limit and serves no reads, so its chunks have fewer available copies.
+    VendorAtTrafficLimit = "vendor_at_traffic_limit", Warning, unhealthy: true;
     /// A drained vendor is empty and can be removed.
     VendorDrained = "vendor_drained", Info, unhealthy: false;
     /// A vendor does not respond to storage audits.

@@ -30,6 +30,8 @@ mod layouts;
 mod lifecycle;
 #[path = "golden/lock.rs"]
 mod lock;
+#[path = "golden/lost_after.rs"]
+mod lost_after;
 #[path = "golden/messages.rs"]
 mod messages;
 #[path = "golden/move_controls.rs"]

@@ -25,6 +25,7 @@ use crate::receipts::Signer;
 use crate::scrub::Scrubbed;
 use crate::sending::Sending;
 use crate::sync::{Shared, lock};
+use crate::traffic::Traffic;
 use crate::urgent_scrub::UrgentScrubs;
 use crate::workers::{Worker, Workers};
 use ed25519_dalek::SigningKey;
@@ -79,6 +80,7 @@ pub struct Agent {
     pub(crate) relief: Shared<Option<Relief>>,
     pub(crate) scrubbed: Shared<Scrubbed>,
     pub(crate) urgent_scrubs: UrgentScrubs,
+    pub(crate) traffic: Traffic,
     /// The devices of the settings; held while devices are opened or closed.
     pub(crate) wanted: tokio::sync::Mutex<Vec<Configured>>,
     pub(crate) mounts: Mounts,
@@ -208,6 +210,7 @@ impl Agent {
         )?;
         let intake = Intake::new(config.intake_memory, metrics.in_flight_bytes.clone());
         Ok(Arc::new(Self {
+            traffic: Traffic::load(&config, &data_dir, &environment.registry)?,
             config,
             metad: environment.metad,
             peers: environment.peers,

@@ -312,7 +312,7 @@ impl Agent {
                     allowance_ms: u64::try_from(self.metad.allowance().as_millis()).unwrap_or(u64::MAX),
                     sending: self.sending.progress(),
                 },
-                traffic: Default::default(),
+                traffic: self.traffic.report(),
             },
         )
     }
@@ -378,6 +378,7 @@ impl Agent {
             self.services.set_directory(directory);
         }
         self.peers.learn_gateways(reply.gateways.addresses);
+        self.traffic.set_urgent(reply.urgent);
         self.sending.ordered(reply.send);
         self.audits.ordered(reply.audits);
         self.urgent_scrubs.ordered(reply.scrubs, reply.closed.mark);

@@ -97,7 +97,7 @@ impl Agent {
         let result = self.begin_read(&request).await;
         let outcome = if result.is_ok() { "ok" } else { "refused" };
         self.metrics.reads.with_label_values(&[outcome]).inc();
-        Ok(result?.into_stream())
+        Ok(self.traffic.pace_read(result?.into_stream()))
     }
 
     /// All stored bytes of a copy, for this vendor's own use.
@@ -140,6 +140,7 @@ impl Agent {
         if body.action != GrantAction::Read {
             return Err(ChunkRefusal::Grant("it allows no reading".to_owned()));
         }
+        self.traffic.check_read()?;
         let entry = self.here(request.copy).await?;
         let plaintext_bytes = entry.pieces.first().map_or(0, |(_, piece)| piece.plaintext_bytes);
         let end_frame = request.first_frame.saturating_add(request.frames);

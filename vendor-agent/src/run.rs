@@ -16,6 +16,7 @@ use crate::probe::{Cookies, respond_forever};
 use crate::readmission::keep_known;
 use crate::show::answer_forever;
 use crate::sync::lock;
+use crate::traffic::{Meter, record_usage};
 use crate::workers::Workers;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -132,11 +133,13 @@ impl Service {
     /// As [`run`]; [`AgentError::Stopped`] when `told` came before.
     pub fn start(
         mut config: Config,
-        environment: RunEnvironment,
+        mut environment: RunEnvironment,
         told: CancellationToken,
     ) -> BoxFuture<'static, Result<Self, AgentError>> {
         Box::pin(async move {
-            let doors = Doors::open(&config, environment.network.as_ref()).await?;
+            let (meter, unmetered) = (Arc::new(Meter::default()), environment.network);
+            environment.network = meter.wrap(Arc::clone(&unmetered));
+            let doors = Doors::open(&config, environment.network.as_ref(), unmetered.as_ref()).await?;
             let admin_address = local(&config.admin_listen, doors.admin.local_address())?;
             if let Some((services, _)) = &doors.inbound {
                 config.advertise = advertised(&config, local(&config.listen, services.local_address())?)?;
@@ -156,6 +159,9 @@ impl Service {
             let agent = Arc::clone(&entered.agent);
             // Set here only.
             let _ = known.set(Arc::clone(&agent));
+            running.spawn(
+                record_usage(Arc::clone(&agent), meter, Arc::clone(&entered.wall), stop.clone()).map(Ok),
+            );
             let cookies = Arc::new(Cookies::new(entered.cookie_key, entered.clock));
             let router = http::api(Arc::clone(&agent), Arc::clone(&cookies)).into_router();
             let limits = ServerLimits {
@@ -261,7 +267,12 @@ impl Service {
 }
 
 impl Doors {
-    async fn open(config: &Config, network: &dyn Network) -> Result<Self, AgentError> {
+    /// Health checks and metrics are local traffic, so they use the `unmetered` network.
+    async fn open(
+        config: &Config,
+        network: &dyn Network,
+        unmetered: &dyn Network,
+    ) -> Result<Self, AgentError> {
         let failed = |address: &str| {
             let address = address.to_owned();
             move |source| AgentError::Listen { address, source }
@@ -277,7 +288,7 @@ impl Doors {
             let probes = network.datagrams(&probed).await.map_err(failed(&probed))?;
             inbound = Some((services, probes));
         }
-        let admin = network
+        let admin = unmetered
             .listen(&config.admin_listen)
             .await
             .map_err(failed(&config.admin_listen))?;

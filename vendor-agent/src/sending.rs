@@ -4,6 +4,7 @@
 use crate::agent::Agent;
 use crate::environment::{ChunkParts, HopReports};
 use crate::sync::{Shared, lock};
+use crate::traffic::Traffic;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use std::collections::{BTreeMap, BTreeSet};
@@ -143,9 +144,12 @@ impl Sending {
         !*lock(&self.urgent) && lock(&self.clients).is_some_and(|last| last.elapsed() < CLIENTS_STAY)
     }
 
-    fn next(&self) -> Option<SendOrder> {
+    /// Takes the next order, an urgent one if there is any.
+    fn next(&self, traffic: &Traffic) -> Option<SendOrder> {
         let mut inner = lock(&self.inner);
-        let (key, order) = inner.waiting.pop_first()?;
+        let waiting = inner.waiting.iter();
+        let (&key, _) = waiting.min_by_key(|(_, order)| !traffic.is_urgent(order.header.chunk))?;
+        let order = inner.waiting.remove(&key)?;
         inner.begun.insert(key);
         inner.progress.insert(key, 0);
         Some(order)
@@ -170,7 +174,7 @@ impl Agent {
                 AT_ONCE
             };
             while under_way.len() < most
-                && let Some(order) = self.sending.next()
+                && let Some(order) = self.sending.next(&self.traffic)
             {
                 under_way.push(self.send_copy(order));
             }
@@ -209,6 +213,7 @@ impl Agent {
         order: SendOrder,
         key: Key,
     ) -> Result<SignedReceipts, ChunkRefusal> {
+        self.traffic.check_move(order.header.chunk)?;
         // What was wrong with the copy itself, which reaches the other side as an end too early.
         let fault = Arc::new(Shared::default());
         let parts = match self.verified_parts(order.copy, order.digest, &fault).await {
@@ -220,6 +225,7 @@ impl Agent {
             parts => parts?,
         };
         let length = stored_bytes(order.header.plaintext_bytes);
+        let parts = self.traffic.pace_upload(order.header.chunk, parts);
         let reports = self.peers.move_chunk(key.1, order.header, parts).await;
         let outcome = self.sending.outcome(key, length, reports).await;
         outcome.map_err(|refusal| lock(&fault).take().unwrap_or(refusal))

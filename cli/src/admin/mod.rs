@@ -32,6 +32,7 @@ mod tables;
 mod targets;
 mod units;
 mod upgrade;
+mod vendor_limits;
 mod vendors;
 mod what_if;
 mod why;

@@ -51,6 +51,7 @@ pub(super) fn table(command: &Command, answer: &Value) -> Table {
                 ("USED", "/room/used"),
                 ("ERASING", "/room/erasing"),
                 ("QUARANTINED", "/quarantined_bytes"),
+                ("LIMITS", "/limits"),
             ],
         ),
         Command::Vendor(VendorCommand::Scrub { .. }) => super::scrub::table(answer),
@@ -225,6 +226,7 @@ pub(super) fn table(command: &Command, answer: &Value) -> Table {
             | VendorCommand::Drain { .. }
             | VendorCommand::Cancel { .. }
             | VendorCommand::Maintenance { .. }
+            | VendorCommand::Set { .. }
             | VendorCommand::Remove { .. }
             | VendorCommand::CheckEmpty { .. }
             | VendorCommand::ApprovePrice { .. }

@@ -50,6 +50,15 @@ pub(super) enum VendorCommand {
         #[arg(long = "for", value_name = "TIME", value_parser = parse_milliseconds)]
         for_ms: u64,
     },
+    /// Change a vendor's settings.
+    Set {
+        /// Its name or number.
+        vendor: String,
+        /// How long it may be offline before it is declared lost, such as 14h, or `default` for the cluster's timeout.
+        /// Chunks on their last copy do not wait for this, so it helps only classes with three or more copies.
+        #[arg(long = "lost-after", value_name = "TIME", value_parser = super::vendor_limits::parse_lost_after)]
+        lost_after_ms: u64,
+    },
     /// Take out a vendor that never comes back: its copies are made again elsewhere.
     Remove {
         /// Its name or number.
@@ -132,6 +141,10 @@ pub(super) async fn ask(client: &Client, command: &VendorCommand) -> anyhow::Res
         VendorCommand::Maintenance { vendor, for_ms } => {
             tell(client, vendor, "maintenance", &json!({ "for_ms": for_ms })).await
         }
+        VendorCommand::Set {
+            vendor,
+            lost_after_ms,
+        } => tell(client, vendor, "lost-after", &json!({ "for_ms": lost_after_ms })).await,
         VendorCommand::Remove { vendor, force } => {
             tell(client, vendor, "remove", &json!({ "forced": force })).await
         }
@@ -257,6 +270,7 @@ pub(super) fn shown(vendors: &Value, all: bool) -> Value {
         } else if let Some(previous) = row["previous_price"].as_u64() {
             row["price"] = json!(format!("{} (was {previous})", row["price"]));
         }
+        row["limits"] = json!(super::vendor_limits::in_table(&row));
         row
     };
     rows.map(in_table).collect()

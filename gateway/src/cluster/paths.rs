@@ -14,6 +14,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::ids::VendorId;
+use ullage_model::wire::traffic::{TrafficReport, TrafficState};
 
 /// Greatest score.
 pub const SCORE_MAX: u16 = 1000;
@@ -95,6 +96,8 @@ pub enum Discarded {
     Outlier,
     /// Its throughput is too low for chunks to come in time.
     TooSlow,
+    /// It is near or at its monthly traffic limit.
+    TrafficLimit(TrafficState),
     /// It was tried for this already.
     Tried,
 }
@@ -105,7 +108,7 @@ impl Discarded {
     pub fn is_of_absence(&self) -> bool {
         match self {
             Self::State(_) | Self::Cooling | Self::Failing => true,
-            Self::Busy | Self::Outlier | Self::TooSlow | Self::Tried => false,
+            Self::Busy | Self::Outlier | Self::TooSlow | Self::TrafficLimit(_) | Self::Tried => false,
         }
     }
 }
@@ -122,6 +125,8 @@ impl fmt::Display for Discarded {
             Self::Failing => "fails too often",
             Self::Outlier => "much slower than the others",
             Self::TooSlow => "throughput too low",
+            Self::TrafficLimit(TrafficState::NearLimit) => "near its monthly traffic limit",
+            Self::TrafficLimit(_) => "at its monthly traffic limit",
             Self::Tried => "tried already",
         })
     }
@@ -189,6 +194,7 @@ struct Path {
     in_flight: u32,
     relay_trouble_until: Duration,
     last_direct_transfer: Option<Duration>,
+    traffic: TrafficState,
 }
 
 impl Path {
@@ -236,6 +242,9 @@ impl Path {
         let is_judged = now.saturating_sub(averages.at) < JUDGED_FOR;
         match state {
             VendorState::Dead | VendorState::Stale | VendorState::Revoked => Some(Discarded::State(state)),
+            VendorState::Healthy if self.traffic != TrafficState::Normal => {
+                Some(Discarded::TrafficLimit(self.traffic))
+            }
             VendorState::Healthy if self.cooling_until > now || self.available(now) < AVAILABLE_MIN => {
                 Some(if self.is_only_busy(now) {
                     Discarded::Busy
@@ -268,6 +277,17 @@ impl PathTable {
     /// A transfer is over, whatever became of it.
     pub fn ended(&self, vendor: VendorId) {
         self.with(vendor, |path| path.in_flight = path.in_flight.saturating_sub(1));
+    }
+
+    /// Takes over the traffic reports of the vendors that have limits.
+    pub fn learn_traffic(&self, reports: &[(VendorId, TrafficReport)]) {
+        let mut paths = self.paths.lock().unwrap_or_else(PoisonError::into_inner);
+        paths
+            .values_mut()
+            .for_each(|path| path.traffic = TrafficState::Normal);
+        for (vendor, report) in reports {
+            paths.entry(*vendor).or_default().traffic = report.state();
+        }
     }
 
     /// A transfer succeeded.
@@ -435,7 +455,11 @@ impl PathTable {
             .sort_by_key(|&(vendor, score)| (std::cmp::Reverse(score), vendor));
         ranking.discarded.sort_by_key(|(vendor, score, why)| {
             let dead = matches!(why, Discarded::State(VendorState::Dead | VendorState::Revoked));
-            (dead, std::cmp::Reverse(*score), *vendor)
+            let traffic = match why {
+                Discarded::TrafficLimit(state) => *state,
+                _ => TrafficState::Normal,
+            };
+            (dead, traffic, std::cmp::Reverse(*score), *vendor)
         });
         ranking
     }

@@ -414,6 +414,7 @@ async fn renew_lease(session: &Session, rooms: &Rooms, lease: LeaseId) -> Result
 /// Passes the vendors' addresses to the agent client, and their names to the log.
 fn learn_vendors(context: &GatewayContext, reply: &RenewSessionReply) {
     context.agents.learn(&reply.vendors);
+    context.paths.learn_traffic(&reply.traffic);
     for info in &reply.vendors {
         ullage_transport::vendor_names::record(info.row.vendor, &info.row.name);
     }

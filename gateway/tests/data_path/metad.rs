@@ -713,6 +713,7 @@ impl MetadClient for Metad {
                 space: Default::default(),
                 scrubs: Vec::new(),
                 traffic: Vec::new(),
+                lost_after: Vec::new(),
             })
         })
     }

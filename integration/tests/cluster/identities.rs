@@ -168,6 +168,7 @@ const ADMIN_RULES: &[(&str, &str, Admin)] = &[
     ("POST", "/v1/vendors/{}/scrub", Admin::Root),
     ("POST", "/v1/vendors/{}/cancel", Admin::Root),
     ("POST", "/v1/vendors/{}/maintenance", Admin::Root),
+    ("POST", "/v1/vendors/{}/lost-after", Admin::Root),
     ("POST", "/v1/vendors/{}/remove", Admin::Root),
     ("GET", "/v1/upkeep", Admin::Root),
     ("GET", "/v1/audits", Admin::Root),

@@ -71,6 +71,7 @@ fn evaluate(class: &ClassRow, outlook: &Outlook) -> Option<Finding> {
 fn excluded(left_out: &LeftOut) -> String {
     let reasons = [
         (left_out.full, "full"),
+        (left_out.traffic, "near the monthly traffic limit"),
         (left_out.silent, "offline or removed"),
         (left_out.leaving, "draining or in maintenance"),
         (left_out.dear, "too expensive"),

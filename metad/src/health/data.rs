@@ -32,10 +32,14 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
     let is_paused = control.paused;
     let waiting = waiting(inputs, &counts).filter(|_| !is_paused);
     if missing > 0 {
-        let progress = match (progress(inputs, missing), &waiting) {
+        let postponed = inputs.leadership.moves.lock().postponed;
+        let progress = match (progress(inputs, missing.saturating_sub(postponed)), &waiting) {
             (Some(progress), _) => progress,
             (None, Some(_)) => "repair is blocked".to_owned(),
             (None, None) if is_paused => "repair is paused".to_owned(),
+            (None, None) if postponed >= missing => {
+                "repair waits for offline vendors that are expected back".to_owned()
+            }
             (None, None) => "repair is pending".to_owned(),
         };
         let limit = control.limit.map_or_else(String::new, |limit| {
@@ -65,13 +69,24 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
 }
 
 /// The finding for the result of the scan in [`super::scans`].
-pub(super) fn unreadable(Unreadable { chunks, scanning }: Unreadable) -> Option<Finding> {
+pub(super) fn unreadable(
+    Unreadable { chunks, scanning }: Unreadable,
+    is_any_at_limit: bool,
+) -> Option<Finding> {
     let bound = if scanning { "at least " } else { "" };
-    let cause = format!(
+    let mut cause = format!(
         "{bound}{} copies only on offline vendors or devices",
         chunks_have(chunks)
     );
-    (chunks > 0).then(|| Finding::new(Code::DataUnreadable, Subject::Cluster, cause, RESTORE_ACCESS))
+    let mut next_step = RESTORE_ACCESS.to_owned();
+    if is_any_at_limit {
+        cause.push_str(", or on vendors at their monthly traffic limit");
+        next_step.push_str(
+            " It omits those on vendors at their limit, which can be read again next month, or when an owner raises \
+             `monthly_traffic`.",
+        );
+    }
+    (chunks > 0).then(|| Finding::new(Code::DataUnreadable, Subject::Cluster, cause, next_step))
 }
 
 /// Why chunks were skipped in the last pass over the repair queue.

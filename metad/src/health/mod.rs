@@ -18,6 +18,7 @@ mod scrubs;
 mod services;
 mod state;
 mod text;
+mod traffic;
 mod vendors;
 
 pub(crate) use metric::register as register_metric;
@@ -62,15 +63,18 @@ impl Metad {
             rows,
             vendors: &vendors,
         };
-        let unreadable = leadership.health.unreadable(rows)?;
+        let unreadable = leadership
+            .health
+            .unreadable(&traffic::unavailable(leadership, rows)?);
         let mut findings: Vec<Finding> = Vec::new();
-        findings.extend(data::unreadable(unreadable));
+        findings.extend(data::unreadable(unreadable, traffic::is_any_at_limit(&inputs)));
         data::check(&inputs, &mut findings)?;
         classes::check(&inputs, &mut findings)?;
         metadata::check(&inputs, &mut findings)?;
         vendors::check(&inputs, &mut findings)?;
         reachability::check(&inputs, &mut findings);
         scrubs::check(&inputs, &mut findings);
+        traffic::check(&inputs, &mut findings);
         departures::check(&inputs, &mut findings)?;
         services::check(&inputs, &mut findings)?;
         keep_free::check(&inputs, &mut findings);

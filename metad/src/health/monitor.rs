@@ -98,7 +98,7 @@ async fn step_scans(
         let (state, health) = (metad.stale(), &leadership.health);
         let rows = state.snapshot();
         let mut unreadable = lock(&health.unreadable).clone();
-        let counts = unreadable.step(&rows)?;
+        let counts = unreadable.step(&rows, super::traffic::unavailable(leadership, &rows)?)?;
         *lock(&health.unreadable) = unreadable;
         let mut classes = lock(&health.classes).clone();
         let searches = classes.step(&rows, &wanted)?;

@@ -58,8 +58,7 @@ pub(super) struct UnreadableScan {
 
 impl UnreadableScan {
     /// Returns whether another step is due.
-    pub(super) fn step(&mut self, rows: &impl Read) -> Result<bool, StoreError> {
-        let offline = Offline::read(rows)?;
+    pub(super) fn step(&mut self, rows: &impl Read, offline: Offline) -> Result<bool, StoreError> {
         if offline != self.offline {
             *self = Self {
                 offline,

@@ -93,9 +93,8 @@ impl HealthState {
             .is_some_and(|full| full.contains(&node))
     }
 
-    pub(super) fn unreadable(&self, rows: &impl Read) -> Result<Unreadable, StoreError> {
-        let offline = Offline::read(rows)?;
-        Ok(lock(&self.unreadable).result(&offline))
+    pub(super) fn unreadable(&self, offline: &Offline) -> Unreadable {
+        lock(&self.unreadable).result(offline)
     }
 
     pub(super) fn is_class_in_use(&self, rows: &impl Read, class: &str) -> Result<bool, StoreError> {

@@ -3,6 +3,7 @@
 use super::Inputs;
 use super::text::duration;
 use ullage_model::cluster_time::ClusterTime;
+use ullage_model::fat::lost_after::{self, LostAfter, Timeouts};
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{StandingRow, VendorPlan, VendorRow, VendorState};
 use ullage_model::health::{Code, Finding, Subject};
@@ -24,7 +25,9 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         } else if row.state == VendorState::Healthy {
             devices(row, findings);
         } else if plan.given_up || super::reachability::verdict(inputs, row).is_none() {
-            findings.push(offline(row, &plan, now));
+            let timeouts = inputs.metad.config().vendor_timeouts();
+            let own = lost_after::get(inputs.rows, (row, &plan), timeouts, now)?;
+            findings.push(offline(row, &plan, (own, timeouts), now));
         }
     }
     Ok(())
@@ -40,13 +43,19 @@ fn about(row: &VendorRow, code: Code, predicate: &str, next_step: String) -> Fin
     )
 }
 
-fn offline(row: &VendorRow, plan: &VendorPlan, now: ClusterTime) -> Finding {
+fn offline(
+    row: &VendorRow,
+    plan: &VendorPlan,
+    (own, timeouts): (Option<LostAfter>, Timeouts),
+    now: ClusterTime,
+) -> Finding {
     let name = &row.name;
     let restart = format!(
         "Start its agent or its server. If it is gone for good, run `ullage admin vendor remove {name}`, unless \
          `ullage admin fat lost` lists objects."
     );
-    if plan.given_up {
+    let own_remaining_ms = own.and_then(|own| own.remaining_ms);
+    if plan.given_up && own_remaining_ms.is_none() {
         let predicate = "was declared lost, so its chunks are re-replicated to other vendors";
         return about(row, Code::VendorLost, predicate, restart);
     }
@@ -59,11 +68,25 @@ fn offline(row: &VendorRow, plan: &VendorPlan, now: ClusterTime) -> Finding {
         );
         return about(row, Code::VendorInMaintenance, &predicate, next_step);
     }
+    let remaining_ms = own_remaining_ms.or_else(|| timeouts.remaining_ms(plan, timeouts.give_up_ms, now));
+    let deadline = match remaining_ms {
+        Some(left) => format!("in {}", duration(left / 1000)),
+        None => {
+            let offline_ms = own.map_or(timeouts.give_up_ms, |own| own.offline_ms);
+            format!("after {} offline", duration(offline_ms / 1000))
+        }
+    };
+    let next_step = match own {
+        None => format!("{restart} It will be declared lost {deadline}."),
+        Some(_) => format!(
+            "{restart} It will be declared lost {deadline}; until then only chunks on their last copy are re-replicated."
+        ),
+    };
     about(
         row,
         Code::VendorOffline,
         "is offline: it sends no heartbeats",
-        restart,
+        next_step,
     )
 }
 

@@ -318,6 +318,7 @@ fn is_an_operators(command: &Command) -> bool {
             | Command::SetClassBounds(_)
             | Command::DrainVendor { .. }
             | Command::MaintainVendor { .. }
+            | Command::SetLostAfter { .. }
             | Command::ControlMoves { .. }
             | Command::NoteBackup { .. }
             | Command::EndQuarantine { .. }

@@ -20,6 +20,7 @@ use ullage_model::wire::chunk::GrantAction;
 use ullage_model::wire::metad::{
     AllocateRequest, AllocateReservedRequest, MetadError, ProvisionalFat, ProvisionalRow,
 };
+use ullage_model::wire::traffic::TrafficState;
 
 /// How long a recalled lease has to come back before "full" is answered.
 const RECALL_PATIENCE: Duration = Duration::from_millis(2_500);
@@ -316,6 +317,7 @@ impl Leadership {
         seen.map_or_else(VendorLoad::default, |seen| VendorLoad {
             reported_free: seen.free,
             in_flight_bytes: seen.in_flight_bytes,
+            near_traffic_limit: seen.traffic.state() >= TrafficState::NearLimit,
         })
     }
 }

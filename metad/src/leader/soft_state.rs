@@ -15,6 +15,7 @@ use ullage_model::wire::agent::{DeviceState, Heartbeat};
 use ullage_model::wire::chunk::PublicKey;
 use ullage_model::wire::disks::DiskReport;
 use ullage_model::wire::scrub::ScrubReport;
+use ullage_model::wire::traffic::{TrafficReport, TrafficState};
 use ullage_model::wire::upkeep::{Quarantined, Relief, ScrubState};
 
 /// Orders that are remembered as sent to a vendor, at most; the others are looked up when they are
@@ -42,6 +43,8 @@ pub struct Seen {
     pub disks: DiskReport,
     /// Its urgent scrubs.
     pub scrubs: ScrubReport,
+    /// Its traffic limits and usage.
+    pub traffic: TrafficReport,
 }
 
 impl Seen {
@@ -131,6 +134,7 @@ impl SoftState {
             quarantined: heartbeat.quarantined,
             disks: heartbeat.disks.clone(),
             scrubs: heartbeat.scrubs.clone(),
+            traffic: heartbeat.traffic,
         };
         let before = lock(&self.vendors).insert(heartbeat.vendor, seen);
         self.scrubs.heartbeat(heartbeat.vendor, &heartbeat.scrubs);
@@ -183,6 +187,21 @@ impl SoftState {
         reporting
             .map(|(vendor, seen)| (*vendor, seen.scrubs.clone()))
             .collect()
+    }
+
+    /// The last traffic report of each vendor, if it is `wanted`.
+    #[must_use]
+    pub fn traffic(&self, wanted: impl Fn(&TrafficReport) -> bool) -> Vec<(VendorId, TrafficReport)> {
+        let vendors = lock(&self.vendors);
+        let reports = vendors.iter().map(|(vendor, seen)| (*vendor, seen.traffic));
+        reports.filter(|(_, report)| wanted(report)).collect()
+    }
+
+    /// The vendors whose traffic state is `least` or worse.
+    #[must_use]
+    pub fn traffic_states(&self, least: TrafficState) -> BTreeMap<VendorId, TrafficState> {
+        let reports = self.traffic(|report| report.state() >= least).into_iter();
+        reports.map(|(vendor, report)| (vendor, report.state())).collect()
     }
 
     /// Vendors that want relief.

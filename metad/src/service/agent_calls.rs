@@ -380,6 +380,7 @@ impl Metad {
             interval_ms: self.config().heartbeat_ms,
             leader: self.node(),
             send: leadership.moves.orders(vendor),
+            urgent: leadership.moves.urgent(vendor),
             leave: None,
             quarantine_ends: query::quarantine_ends(&rows).map_err(unavailable)?,
             founded: query::life(&rows).map_err(unavailable)?.founded,

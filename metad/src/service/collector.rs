@@ -83,6 +83,7 @@ pub(super) fn register(metad: &Arc<Metad>, registry: &Registry) -> Result<(), Er
     };
     registry.register(Box::new(collector)).map_err(refused)?;
     lifecycle_metrics::register(metad, registry).map_err(refused)?;
+    super::traffic_metrics::register(metad, registry).map_err(refused)?;
     account_metrics::register(metad, registry).map_err(refused)
 }
 

@@ -24,6 +24,7 @@ use ullage_model::wire::metad::{
     RenewSessionReply, RenewSessionRequest, ReportDamagedRequest, ResolveRequest, StatusReply,
     SubmitManyRequest, SubmitReply, SubmitRequest, Submitted, VendorInfo,
 };
+use ullage_model::wire::traffic::TrafficReport;
 
 /// A renewal is proposed when this much of a session's life is over; in between, what it reports is soft
 /// state of the leader.
@@ -161,7 +162,7 @@ impl Metad {
             vendors: vendors.into_iter().map(info).collect(),
             classes,
             inline: query::inline(&rows).map_err(unavailable)?,
-            traffic: Vec::new(),
+            traffic: leadership.soft.traffic(TrafficReport::has_limits),
             format_level: level,
             trust: Default::default(),
         })

@@ -21,6 +21,7 @@ mod remembering;
 mod reserved_room;
 mod scrubs;
 mod stalls;
+mod traffic_metrics;
 mod upkeep;
 mod usable_room;
 

@@ -4,11 +4,13 @@ use super::{Metad, unavailable};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use ullage_model::fat::chunks::UPKEEP_LEVEL;
+use ullage_model::fat::lost_after::{self, LostAfter, Timeouts};
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{Health, VendorPlan};
 use ullage_model::ids::VendorId;
 use ullage_model::store::{Read, StoreError};
 use ullage_model::wire::metad::MetadError;
+use ullage_model::wire::traffic::TrafficReport;
 use ullage_model::wire::upkeep::{UpkeepReply, VendorUpkeep};
 
 /// Chunks among which the one is looked for that has lacked a copy for longest.
@@ -72,7 +74,10 @@ impl Metad {
                 health: Some(crate::health::bounded(self.evaluate_health(&leadership, &rows)?)),
                 space: leadership.soft.space.report(),
                 scrubs: leadership.soft.scrub_reports(),
-                traffic: Vec::new(),
+                traffic: leadership
+                    .soft
+                    .traffic(|report| *report != TrafficReport::default()),
+                lost_after: own_timeouts(&rows, self.config().vendor_timeouts())?,
             })
         };
         let reply = read().map_err(unavailable)?;
@@ -82,6 +87,18 @@ impl Metad {
         }
         Ok(reply)
     }
+}
+
+/// The vendors that have their own time before they are declared lost.
+fn own_timeouts(rows: &impl Read, timeouts: Timeouts) -> Result<Vec<(VendorId, LostAfter)>, StoreError> {
+    let now = query::cluster_time(rows)?;
+    let mut found = Vec::new();
+    for row in query::vendor_rows(rows)? {
+        let plan = query::vendor_plan(rows, row.vendor)?;
+        let setting = lost_after::get(rows, (&row, &plan), timeouts, now)?;
+        found.extend(setting.map(|setting| (row.vendor, setting)));
+    }
+    Ok(found)
 }
 
 /// For how long a chunk has lacked a copy, of those that come first in the queue.

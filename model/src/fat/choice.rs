@@ -54,6 +54,8 @@ pub struct VendorLoad {
     pub reported_free: BTreeMap<String, u64>,
     /// Bytes it was receiving or writing.
     pub in_flight_bytes: u64,
+    /// It is near its monthly traffic limit, so it takes no new data.
+    pub near_traffic_limit: bool,
 }
 
 /// Vendors that were passed over, by the first rule that each fails.
@@ -77,6 +79,8 @@ pub struct LeftOut {
     pub devices: usize,
     /// With too little free room.
     pub full: usize,
+    /// Near their monthly traffic limits.
+    pub traffic: usize,
 }
 
 /// Why no provisional FAT can be made now.
@@ -177,6 +181,7 @@ impl fmt::Display for LeftOut {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let reasons = [
             (self.full, "too full"),
+            (self.traffic, "near the monthly traffic limit"),
             (self.dear, "too dear"),
             (self.elsewhere, "in other regions"),
             (self.unreliable, "there too seldom"),
@@ -407,6 +412,11 @@ fn eligible(
             (device_class, room)
         });
         let load = load(row.vendor);
+        // The leader has chosen the targets of a move already, and an urgent one may use a vendor's reserve.
+        if load.near_traffic_limit && !choice.for_moves {
+            left_out.traffic += 1;
+            continue;
+        }
         match best_devices(class, &row, rooms, &load) {
             // Devices that are empty and have no free space have no row.
             Err(_) if placement::has_devices_for(class, &row) => left_out.full += 1,
@@ -461,10 +471,10 @@ fn candidates(
 }
 
 /// With how many copies writes may go on. Vendors that are away excuse the copies that they would have; vendors that are
-/// full, or were never there, do not.
+/// full, near their traffic limits, or were never there, do not.
 fn copies_needed(class: &ClassRow, level: u32, with_room: usize, left_out: &LeftOut) -> usize {
     let copies = class.copies as usize;
-    let there = with_room + left_out.full;
+    let there = with_room + left_out.full + left_out.traffic;
     let away = left_out.silent + left_out.leaving;
     if there < copies && there + away >= copies {
         there.max(placement::fewest_copies(class, level) as usize)

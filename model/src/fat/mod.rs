@@ -51,6 +51,7 @@ pub mod fits;
 pub mod invariants;
 pub mod invite;
 pub mod keys;
+pub mod lost_after;
 pub mod member;
 pub mod move_controls;
 pub mod moves;

@@ -12,6 +12,7 @@ use crate::ids::{CopyId, VendorId};
 use crate::limits::LIST_PAGE_KEYS_MAX;
 use crate::store::{Read, StoreError};
 use crate::units::room_bound;
+use crate::wire::traffic::TrafficState;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -29,6 +30,8 @@ pub struct VendorView {
     pub distrusted: bool,
     /// Of a million parts of the last days, for how many it was there; `None` while nothing is known, or no class asks.
     pub availability: Option<u32>,
+    /// How much of its monthly traffic it has used. The FAT does not know this; the leader fills it in.
+    pub traffic: TrafficState,
 }
 
 impl VendorView {
@@ -42,7 +45,9 @@ impl VendorView {
     /// Whether it takes copies at `now`.
     #[must_use]
     pub fn takes_copies(&self, now: ClusterTime) -> bool {
-        self.row.state == VendorState::Healthy && self.plan.takes_copies(now)
+        self.row.state == VendorState::Healthy
+            && self.plan.takes_copies(now)
+            && self.traffic == TrafficState::Normal
     }
 
     /// The most free bytes that `class` may use on devices of one class.
@@ -91,6 +96,7 @@ impl Vendors {
                 plan,
                 rooms,
                 availability,
+                traffic: TrafficState::Normal,
             });
         }
         let now = query::cluster_time(rows)?;
@@ -158,6 +164,8 @@ pub enum Obstacle {
     NoVendor,
     /// The vendors that could have one are full; if it must be in another zone, these are the zones.
     NoRoom(Vec<String>),
+    /// The vendors that could send or receive one are near their monthly traffic limits.
+    TrafficLimit,
 }
 
 impl fmt::Display for Obstacle {
@@ -165,6 +173,7 @@ impl fmt::Display for Obstacle {
         match self {
             Self::NoSource => f.write_str("the vendors that have copies are away"),
             Self::NoVendor => f.write_str("no other vendor is there that may have a copy"),
+            Self::TrafficLimit => f.write_str("vendors are near their monthly traffic limits"),
             Self::NoRoom(zones) if zones.is_empty() => f.write_str("no other vendor has room"),
             Self::NoRoom(zones) => write!(f, "no room in zone {}", zones.join(", ")),
         }
@@ -282,8 +291,10 @@ pub fn sole_copies(
 pub(crate) fn sources(vendors: &Vendors, chunk: &StoredChunk) -> Sources {
     let mut found = Vec::new();
     for copy in chunk.row.copies.iter().filter(|copy| copy.state.is_readable()) {
-        let state = vendors.get(copy.vendor).map(|view| view.row.state);
-        match state {
+        let view = vendors
+            .get(copy.vendor)
+            .filter(|view| view.traffic < TrafficState::AtLimit);
+        match view.map(|view| view.row.state) {
             Some(VendorState::Healthy) => found.push((false, chunk.row.copy_id(copy), copy.vendor)),
             Some(VendorState::Stale) => found.push((true, chunk.row.copy_id(copy), copy.vendor)),
             Some(VendorState::Dead | VendorState::Revoked) | None => {}

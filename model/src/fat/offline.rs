@@ -60,6 +60,14 @@ impl Offline {
         Ok(Self(outages))
     }
 
+    /// Adds `vendors`, which are online but serve no reads.
+    #[must_use]
+    pub fn and(mut self, vendors: impl IntoIterator<Item = VendorId>) -> Self {
+        self.0
+            .extend(vendors.into_iter().map(|vendor| (vendor, Outage::Vendor)));
+        self
+    }
+
     /// Whether nothing is offline.
     #[must_use]
     pub fn is_empty(&self) -> bool {

@@ -7,7 +7,7 @@ mod level5;
 use crate::cluster_time::ClusterTime;
 use crate::codec::{extends, follows};
 use crate::health::Finding;
-use crate::ids::{ClusterId, CopyId, DeviceId, Digest, Epoch, LeaseId, Life, VendorId};
+use crate::ids::{ChunkId, ClusterId, CopyId, DeviceId, Digest, Epoch, LeaseId, Life, VendorId};
 use crate::wire::audit::{AuditAnswer, AuditOrder};
 use crate::wire::chunk::{PublicKey, Signature};
 use crate::wire::disks::DiskReport;
@@ -346,6 +346,8 @@ pub struct HeartbeatReply {
     pub scrubs: ScrubOrders,
     /// Where the gateways accept connections from vendors.
     pub gateways: GatewayPorts,
+    /// The chunks on their last copy that the vendor is to send or receive.
+    pub urgent: Vec<ChunkId>,
 }
 
 /// The leader's word to a vendor that was told to end.

@@ -3,6 +3,7 @@
 
 use crate::cluster_time::WallTime;
 use crate::codec::{extends, follows, versioned};
+use crate::fat::lost_after::LostAfter;
 use crate::fat::rows::{ChunkCounts, CopyPlace, Health, MoveReason, VendorPlan};
 use crate::health::HealthReport;
 use crate::ids::{ChunkId, CopyId, Digest, LeaseId, Life, VendorId};
@@ -272,6 +273,8 @@ pub struct UpkeepReply {
     pub scrubs: Vec<(VendorId, ScrubReport)>,
     /// The traffic of each vendor, as last reported.
     pub traffic: Vec<(VendorId, TrafficReport)>,
+    /// The vendors that have their own time before they are declared lost.
+    pub lost_after: Vec<(VendorId, LostAfter)>,
 }
 
 /// [`UpkeepReply`] at format level 4.
@@ -294,7 +297,8 @@ pub struct UpkeepReply2 {
 }
 
 extends!(UpkeepReply2 { chunks, surveying, vendors, moves, waiting, oldest_ms, backup } by UpkeepReply {
-    health: None, space: SpaceReport::default(), scrubs: Vec::new(), traffic: Vec::new()
+    health: None, space: SpaceReport::default(), scrubs: Vec::new(), traffic: Vec::new(),
+    lost_after: Vec::new()
 });
 
 /// [`UpkeepReply`] at format level 3.

@@ -181,6 +181,7 @@ fn what_vendors_report_bounds_the_choice_and_orders_it() {
         VendorLoad {
             reported_free,
             in_flight_bytes,
+            near_traffic_limit: false,
         }
     };
     let rows = choose_rows(&world.rows, &choice(10, 10), &load).unwrap().unwrap();
@@ -304,6 +305,7 @@ fn room_is_asked_back_only_where_that_makes_the_choice_possible() {
     let reported = |_| VendorLoad {
         reported_free: BTreeMap::from([(HDD.to_owned(), 99)]),
         in_flight_bytes: 0,
+        near_traffic_limit: false,
     };
     assert!(!recalling_helps(&world.rows, &choice(100, 100), &reported).unwrap());
 }

@@ -11,6 +11,7 @@
 //! | `devices` | JSON: the path at which each device was last seen, in order of their ids |
 //! | `lost` | JSON: ids of the devices whose copies were reported lost and have not been reported found since |
 //! | `scrubs` | JSON: the urgent scrubs that have not ended, and the result of the last one that the operator requested |
+//! | `traffic` | JSON: the bytes sent and received in the current calendar month |
 //! | `show` | socket, mode 0600, at which a running agent lists its local FAT |
 //! | `lock` | locked (flock) while an agent runs |
 //! | `index/` | the local FAT's index; may be deleted while no agent runs |
@@ -42,6 +43,7 @@ const KEY: &str = "key";
 const DEVICES: &str = "devices";
 const LOST: &str = "lost";
 const SCRUBS: &str = "scrubs";
+const TRAFFIC: &str = "traffic";
 const INDEX: &str = "index";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -342,6 +344,22 @@ impl DataDir {
     /// When the file cannot be written.
     pub(crate) fn save_scrubs(&self, state: &impl Serialize) -> Result<(), AgentError> {
         write_json(&self.path.join(SCRUBS), state)
+    }
+
+    /// The saved traffic of the month, if there is any.
+    ///
+    /// # Errors
+    /// When the file cannot be read.
+    pub(crate) fn traffic<T: serde::de::DeserializeOwned>(&self) -> Result<Option<T>, AgentError> {
+        read_json(&self.path.join(TRAFFIC))
+    }
+
+    /// Saves the traffic of the month durably.
+    ///
+    /// # Errors
+    /// When the file cannot be written.
+    pub(crate) fn save_traffic(&self, usage: &impl Serialize) -> Result<(), AgentError> {
+        write_json(&self.path.join(TRAFFIC), usage)
     }
 
     /// What the vendor was given when it enrolled, if it has.

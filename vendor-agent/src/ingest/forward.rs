@@ -31,6 +31,7 @@ pub(super) fn start(agent: &Arc<Agent>, admitted: &Admitted, reports: Reports) -
         receiver.poll_recv(context)
     })
     .boxed();
+    let parts = agent.traffic.pace_upload(header.chunk, parts);
     let agent = Arc::clone(agent);
     let me = admitted.me;
     let hops = rest.len();

@@ -52,6 +52,7 @@ impl Begun {
     /// dropped. If `with_progress` is set, progress reports precede them.
     pub(crate) fn take(self, parts: ChunkParts, with_progress: bool) -> HopReports {
         let Self { agent, admitted } = self;
+        let parts = agent.traffic.pace_download(admitted.header.chunk, parts);
         let (reports, stream) = Reports::new(admitted.header.route.len(), with_progress);
         tokio::spawn(async move {
             let vendor = admitted.me;
@@ -185,6 +186,7 @@ impl Agent {
                 hop.lease
             )));
         }
+        self.traffic.check_write(&header)?;
         let copy = CopyId {
             chunk: header.chunk,
             lease,

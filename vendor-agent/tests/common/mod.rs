@@ -288,6 +288,7 @@ impl MetadClient for FakeMetad {
                 findings: Vec::new(),
                 scrubs: Default::default(),
                 gateways: Default::default(),
+                urgent: Vec::new(),
             })
         });
         Box::pin(async move { reply })

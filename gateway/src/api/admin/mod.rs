@@ -21,6 +21,7 @@ mod summary;
 mod upgrade;
 mod upkeep;
 mod user_views;
+mod vendor_limits;
 mod views;
 mod what_if;
 mod why;

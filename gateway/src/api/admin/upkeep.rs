@@ -5,6 +5,7 @@ use super::error::{AdminError, Result};
 use super::findings::{FindingView, fallback_for_chunks, fallback_for_vendor};
 use super::handlers::document;
 use super::summary::{Chunks, Facts, Verdict, summary, time_left};
+use super::vendor_limits::LostAfterView;
 use crate::api::audit::{AUDIT, AuditLine};
 use crate::time::UnixMs;
 use serde::{Deserialize, Serialize};
@@ -84,6 +85,8 @@ pub(super) struct VendorUpkeep {
     /// When the maintenance that was announced is over.
     #[serde(skip_serializing_if = "Option::is_none")]
     maintenance_until: Option<String>,
+    #[serde(flatten)]
+    lost_after: LostAfterView,
     /// What is the matter, in words.
     note: String,
 }
@@ -97,12 +100,17 @@ pub(super) fn leaving_in_words(leave: Option<&Leave>) -> Option<String> {
 }
 
 /// What is planned for a vendor, in a word.
-pub(super) fn plan_in_a_word(plan: &VendorPlan, state: VendorState, now: ClusterTime) -> &'static str {
+pub(super) fn plan_in_a_word(
+    plan: &VendorPlan,
+    state: VendorState,
+    own: &LostAfterView,
+    now: ClusterTime,
+) -> &'static str {
     if state == VendorState::Revoked {
         "removed"
     } else if plan.drain.is_some() {
         "drain"
-    } else if plan.given_up {
+    } else if plan.given_up && own.lost_in_ms.is_none() {
         "given up"
     } else if plan.in_maintenance(now) {
         "maintenance"
@@ -255,10 +263,12 @@ fn shown_vendor(
         (true, _, 0) if !waiting.is_empty() => waiting.join(", "),
         (true, used, _) => format!("{} left to go", in_words(used)),
     };
+    let lost_after = LostAfterView::of(&reply.lost_after, vendor);
     VendorUpkeep {
         vendor: vendor.0,
         name,
-        plan: plan_in_a_word(&plan, state, now),
+        plan: plan_in_a_word(&plan, state, &lost_after, now),
+        lost_after,
         used,
         bytes_per_second: rate,
         in_flight: known.map_or(0, |it| it.in_flight),
@@ -288,16 +298,19 @@ pub(super) enum Word {
     Cancel,
     /// It will be away for a while.
     Maintenance,
+    /// It may be offline for longer before it is declared lost.
+    LostAfter,
     /// It never comes back.
     Remove,
 }
 
 impl Word {
     /// All of them, by the last part of their paths.
-    pub(super) const ALL: [(&'static str, Self); 4] = [
+    pub(super) const ALL: [(&'static str, Self); 5] = [
         ("/drain", Self::Drain),
         ("/cancel", Self::Cancel),
         ("/maintenance", Self::Maintenance),
+        ("/lost-after", Self::LostAfter),
         ("/remove", Self::Remove),
     ];
 }
@@ -332,6 +345,12 @@ pub(super) async fn told(call: &Call, vendor: VendorId, word: Word) -> Result<Ve
                     .for_ms
                     .ok_or_else(|| AdminError::invalid("for_ms is missing"))?;
                 store.maintain_vendor(vendor, life_ms).await?;
+            }
+            Word::LostAfter => {
+                let offline_ms = terms
+                    .for_ms
+                    .ok_or_else(|| AdminError::invalid("for_ms is missing"))?;
+                store.set_lost_after(vendor, offline_ms).await?;
             }
             Word::Remove => {
                 if !terms.forced {

@@ -3,6 +3,7 @@
 use super::handlers::targets::OutboxStatus;
 use super::move_controls::Control;
 use super::upkeep::Upkeep;
+use super::vendor_limits::{LostAfterView, TrafficView};
 use crate::api::reports::inventory::status::InventoryStatus;
 use crate::cluster::paths::PathView;
 use serde::Serialize;
@@ -127,6 +128,10 @@ pub(super) struct Vendor {
     /// Copies of earlier epochs that it keeps and the metadata do not know, and the bytes they take.
     pub(super) quarantined_copies: u64,
     pub(super) quarantined_bytes: u64,
+    /// `null` if the vendor has not reported it.
+    pub(super) traffic: Option<TrafficView>,
+    #[serde(flatten)]
+    pub(super) lost_after: LostAfterView,
     rooms: Vec<ClassRoom>,
     devices: Vec<Device>,
 }
@@ -187,6 +192,8 @@ impl Vendor {
             room: rooms.iter().fold(Room::default(), |sum, (_, row)| sum.plus(row)),
             quarantined_copies: 0,
             quarantined_bytes: 0,
+            traffic: None,
+            lost_after: LostAfterView::default(),
             rooms: rooms
                 .into_iter()
                 .map(|(device_class, row)| ClassRoom {

@@ -85,7 +85,7 @@ impl Weighing<'_> {
                 verdict
             } else {
                 match why {
-                    Some(Discarded::Busy) => Verdict::Busy,
+                    Some(Discarded::Busy | Discarded::TrafficLimit(_)) => Verdict::Busy,
                     Some(Discarded::Outlier | Discarded::TooSlow) => Verdict::Slow,
                     Some(Discarded::Tried) => Verdict::Failed,
                     Some(Discarded::State(_) | Discarded::Cooling | Discarded::Failing) => Verdict::Away,

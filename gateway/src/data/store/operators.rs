@@ -347,6 +347,17 @@ impl Store {
         self.operate(command, "maintain vendor").await
     }
 
+    /// Sets how long a vendor may be offline before it is declared lost; 0 returns to the cluster's timeout.
+    ///
+    /// # Errors
+    /// Rejected below the format level; or the metadata service does not respond.
+    pub async fn set_lost_after(&self, vendor: VendorId, offline_ms: u64) -> Result<(), Error> {
+        let command = Command::SetLostAfter { vendor, offline_ms };
+        Box::pin(self.refresh()).await?;
+        ullage_model::rejection::check_level(self.view().format_level, command.level())?;
+        self.operate(command, "set a vendor's lost-after time").await
+    }
+
     /// Notes that a backup is complete that was begun at `time`.
     ///
     /// # Errors

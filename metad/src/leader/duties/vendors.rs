@@ -4,8 +4,8 @@ use super::{Duty, Next, Turn};
 use crate::error::Error;
 use std::time::Duration;
 use ullage_model::command::Command;
-use ullage_model::fat::query;
 use ullage_model::fat::rows::VendorState;
+use ullage_model::fat::{lost_after, query};
 use ullage_model::wire::line::ALLOWANCE_MAX;
 
 /// Declares what this leader has not heard for long enough in its own term. Who is dead is given up after a while, and its
@@ -54,7 +54,13 @@ impl Duty for SilentVendors {
                         && waited >= patience
                         && silence >= dead
                     {
-                        tracing::warn!(%vendor, name = row.name, "a vendor is given up: its copies are made again");
+                        let own = lost_after::get(&**state, (&row, &plan), config.vendor_timeouts(), time)?;
+                        if own.is_some_and(|own| own.remaining_ms.is_some()) {
+                            tracing::info!(%vendor, name = row.name,
+                                "vendor is offline but expected back; re-replicating only chunks on their last copy");
+                        } else {
+                            tracing::warn!(%vendor, name = row.name, "a vendor is given up: its copies are made again");
+                        }
                         return Ok(Next::Propose(Command::GiveUpVendor { vendor }));
                     }
                     continue;

@@ -20,7 +20,7 @@ use std::time::Duration;
 use ullage_model::command::{AddCopy, Command, NOTES_LEVEL, Reply};
 use ullage_model::fat::rows::{CopyPlace, CopyRow, CopyState, MoveReason, Selection};
 use ullage_model::fat::{chunks, query};
-use ullage_model::ids::{CopyId, SessionId, VendorId};
+use ullage_model::ids::{ChunkId, CopyId, SessionId, VendorId};
 use ullage_model::limits::SENDS_PER_REPLY;
 use ullage_model::wire::chunk::{ChunkRefusal, SignedReceipts};
 use ullage_model::wire::upkeep::{MovesDone, SendOrder, Sent};
@@ -50,6 +50,8 @@ pub(crate) struct InFlight {
     pub(crate) order: SendOrder,
     /// Why.
     pub(crate) why: MoveReason,
+    /// The chunk is on its last copy.
+    pub(crate) is_urgent: bool,
     /// Why it goes there, and to nobody else.
     pub(crate) selection: Selection,
     /// Whose copy goes when this one counts.
@@ -83,6 +85,8 @@ pub(crate) struct Inner {
     pub(crate) tally: Tally,
     /// Why chunks wait, as the last look at them all found.
     pub(crate) waiting: BTreeMap<String, u64>,
+    /// Chunks whose repair waits for vendors that are expected back, as the same pass found.
+    pub(crate) postponed: u64,
 }
 
 impl Inner {
@@ -143,6 +147,14 @@ impl Moves {
             .values()
             .filter(|it| it.source.1 == vendor && !it.settling);
         orders.take(SENDS_PER_REPLY).map(|it| it.order.clone()).collect()
+    }
+
+    /// The chunks on their last copy that `vendor` is to send or receive.
+    pub(crate) fn urgent(&self, vendor: VendorId) -> Vec<ChunkId> {
+        let inner = self.lock();
+        let urgent = inner.in_flight().filter(|it| it.is_urgent);
+        let own = urgent.filter(|it| it.source.1 == vendor || it.placed.vendor == vendor);
+        own.map(|it| it.order.header.chunk).collect()
     }
 
     /// What was done and is under way, by reason.
@@ -375,6 +387,7 @@ mod tests {
                 digest: Digest::of(b"chunk"),
             },
             why: MoveReason::Repair,
+            is_urgent: false,
             selection: Selection::default(),
             instead_of: None,
             since: at,

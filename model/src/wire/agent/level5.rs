@@ -102,6 +102,7 @@ extends!(HeartbeatReply5 {
     epoch, term, cluster_time, issuers, revoked, directory, closed, close, erase, interval_ms, leader, send,
     leave, quarantine_ends, founded, audits, receipts
 } by HeartbeatReply {
-    findings: Vec::new(), scrubs: ScrubOrders::default(), gateways: GatewayPorts::default()
+    findings: Vec::new(), scrubs: ScrubOrders::default(), gateways: GatewayPorts::default(),
+    urgent: Vec::new()
 });
 follows!(HeartbeatReply after HeartbeatReply5, level 7);

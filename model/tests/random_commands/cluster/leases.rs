@@ -60,6 +60,7 @@ impl Cluster {
                     .into_iter()
                     .collect(),
                 in_flight_bytes: 0,
+                near_traffic_limit: false,
             }
         };
         if let Ok(rows) = choose_rows(&self.world.rows, &choice, &load).unwrap() {

@@ -3,6 +3,7 @@
 use crate::api::admin::error::Result;
 use crate::api::admin::findings::status_error;
 use crate::api::admin::upkeep::{leaving_in_words, plan_in_a_word};
+use crate::api::admin::vendor_limits::{LostAfterView, TrafficView};
 use crate::api::admin::views::{Lease, Path, Room, Status, Vendor};
 use crate::api::admin::{Call, upkeep};
 use crate::api::reports::inventory::status::InventoryStatus;
@@ -42,11 +43,11 @@ pub(super) async fn status(call: &Call, s3: Option<String>) -> Result<Status> {
 pub(super) async fn vendors(call: &Call, local_fats: &dyn LocalFats) -> Result<Vec<Vendor>> {
     let rows = call.store.vendors().await?.into_iter();
     let upkeep = call.store.upkeep().await;
-    let (plans, space, health) = upkeep
-        .map(|it| (it.vendors, it.space, it.health))
+    let (plans, space, health, traffic, lost_after) = upkeep
+        .map(|it| (it.vendors, it.space, it.health, it.traffic, it.lost_after))
         .unwrap_or_default();
     let findings = &health.unwrap_or_default().findings;
-    let space = &space;
+    let (space, traffic, lost_after) = (&space, &traffic, &lost_after);
     let (plans, now) = (&plans, call.store.status().await?.cluster_time);
     let increases = &call.store.prices().await?.increases;
     let shown = rows.map(|(row, rooms)| async move {
@@ -57,7 +58,11 @@ pub(super) async fn vendors(call: &Call, local_fats: &dyn LocalFats) -> Result<V
         let known = plans.iter().find(|it| it.vendor == row.vendor);
         let plan = known.map(|it| it.plan).unwrap_or_default();
         let quarantined = known.map(|it| it.quarantined).unwrap_or_default();
-        let plan = plan_in_a_word(&plan, row.state, now);
+        let (traffic, lost_after) = (
+            TrafficView::of(traffic, row.vendor),
+            LostAfterView::of(lost_after, row.vendor),
+        );
+        let plan = plan_in_a_word(&plan, row.state, &lost_after, now);
         let reported = match row.state {
             VendorState::Healthy => space.of(row.vendor),
             _ => &[],
@@ -70,6 +75,7 @@ pub(super) async fn vendors(call: &Call, local_fats: &dyn LocalFats) -> Result<V
         let mut vendor = Vendor::new(row, rooms, &paths, plan);
         vendor.show_space(reported);
         vendor.unreachable = unreachable;
+        (vendor.traffic, vendor.lost_after) = (traffic, lost_after);
         match increase {
             Some(it) if it.state == IncreaseState::Pending => vendor.requested_price = Some(it.requested),
             accepted => vendor.previous_price = accepted.map(|it| it.previous),

@@ -2,6 +2,7 @@
 //! what they should, vendors that ask for it are relieved, and full ones give to empty ones.
 
 mod balance;
+mod limits;
 mod send;
 mod throttle;
 mod voluntary;
@@ -9,6 +10,7 @@ mod voluntary;
 use super::{Duty, Next, Turn};
 use crate::error::Error;
 use crate::leader::moves::{IN_FLIGHT_MAX, Inner};
+use limits::Limits;
 use send::{Sending, Way};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +19,7 @@ use ullage_model::cluster_time::ClusterTime;
 use ullage_model::command::{Command, Reply, SessionCommand};
 use ullage_model::fat::chunks::{self, UPKEEP_LEVEL};
 use ullage_model::fat::move_controls::{self, MoveControlsRow};
-use ullage_model::fat::moves::{self, Need, Obstacle, Vendors};
+use ullage_model::fat::moves::{Need, Obstacle, Vendors};
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{CopyPlace, Health, StoredChunk, VendorState};
 use ullage_model::ids::{LeaseId, SessionId, VendorId};
@@ -68,6 +70,8 @@ struct Walk {
     finished: Vec<Health>,
     /// Why chunks wait that were passed.
     waiting: BTreeMap<String, u64>,
+    /// Chunks that were passed because their vendors are expected back.
+    postponed: u64,
     /// When the rate limit first held it up.
     throttled: Option<Duration>,
 }
@@ -100,6 +104,7 @@ struct Look<'a, R> {
     turn: &'a Turn<'a>,
     rows: &'a R,
     vendors: &'a Vendors,
+    limits: &'a Limits,
     now: Duration,
 }
 
@@ -127,7 +132,13 @@ impl Duty for Moves {
         if query::cluster(&rows)?.is_none_or(|row| row.format_level < UPKEEP_LEVEL) {
             return Ok(Next::Rest);
         }
-        let vendors = Vendors::read(&rows)?;
+        let mut vendors = Vendors::read(&rows)?;
+        let limits = Limits::read(
+            &rows,
+            turn.leadership,
+            turn.metad.config().vendor_timeouts(),
+            &mut vendors,
+        )?;
         inner.give_up_overdue(now, |vendor| {
             let view = vendors.get(vendor);
             view.is_some_and(|view| view.row.state == VendorState::Healthy)
@@ -137,6 +148,7 @@ impl Duty for Moves {
             turn,
             rows: &rows,
             vendors: &vendors,
+            limits: &limits,
             now,
         };
         let planned = match self.keep_alive(&inner, &look) {
@@ -291,13 +303,17 @@ impl Moves {
                 continue;
             };
             let mut tended = Vec::new();
-            let (mut busy, mut throttled) = (false, false);
+            let (mut busy, mut throttled, mut postponed) = (false, false, 0);
             let waiting_before = self.walk.waiting.clone();
             for (place, _) in page {
                 let Some(chunk) = chunks::get(look.rows, place)?.filter(|_| !inner.is_moving(place)) else {
                     continue;
                 };
-                match moves::need(look.rows, look.vendors, &chunk)? {
+                if look.is_postponed(&chunk)? {
+                    postponed += 1;
+                    continue;
+                }
+                match look.need(&chunk)? {
                     Need::Nothing => {}
                     Need::Tending => tended.push(place),
                     Need::Giving { .. } | Need::Copy { .. } if self.controls.repair.paused => {
@@ -350,6 +366,7 @@ impl Moves {
                 self.back_to = Some((self.walk.clone(), 0));
             }
             self.walk.after.insert(health, last);
+            self.walk.postponed += postponed;
             if let Some((_, pages)) = &mut self.back_to {
                 *pages += 1;
                 if *pages >= PAGES_PASSED {
@@ -361,7 +378,7 @@ impl Moves {
         }
         if !self.go_back(look.now) {
             let walk = std::mem::take(&mut self.walk);
-            inner.waiting = walk.waiting;
+            (inner.waiting, inner.postponed) = (walk.waiting, walk.postponed);
             self.looked = Some(look.now);
         }
         Ok(Planned::Enough)

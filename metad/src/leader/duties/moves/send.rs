@@ -53,11 +53,12 @@ impl Moves {
         look: &Look<'_, impl Read>,
         inner: &mut Inner,
         (place, chunk): (CopyPlace, &StoredChunk),
-        way: Way,
+        mut way: Way,
     ) -> Result<Sending, Error> {
         if way.targets.is_empty() {
             return Ok(Sending::NoRoom);
         }
+        look.spare_limited_sources(inner, &mut way);
         let (source, targets) = match free_link(inner, &way, look.vendors, look.now) {
             Ok(link) => link,
             Err(sending) => return Ok(sending),
@@ -113,6 +114,7 @@ impl Moves {
             placed,
             order,
             why: way.why,
+            is_urgent: look.is_urgent(chunk),
             instead_of: way.instead_of,
             since: look.now,
             progress: Progress::default(),

@@ -1,0 +1,64 @@
+//! A vendor's traffic limits, and its own time before it is declared lost, on the command line.
+
+use serde_json::Value;
+use ullage_model::units::{in_words, parse_time, rate_in_words};
+
+/// Reads the value of `--lost-after` in ms; 0 stands for the cluster's timeout. A number needs a unit.
+pub(super) fn parse_lost_after(text: &str) -> Result<u64, String> {
+    if matches!(text.trim(), "default" | "0") {
+        return Ok(0);
+    }
+    Ok(u64::try_from(parse_time(text)?.as_millis()).unwrap_or(u64::MAX))
+}
+
+/// The column `LIMITS` for an entry of `/v1/vendors`; `None` if the vendor has none.
+pub(super) fn in_table(vendor: &Value) -> Option<String> {
+    let number = |name: &str| vendor["traffic"][name].as_u64();
+    let mut parts = Vec::new();
+    parts.extend(number("upload_rate").map(|rate| format!("up {}", rate_in_words(rate))));
+    parts.extend(number("download_rate").map(|rate| format!("down {}", rate_in_words(rate))));
+    if let Some(limit) = number("monthly_limit") {
+        let [sent, received] = ["sent_bytes", "received_bytes"].map(|name| number(name).unwrap_or(0));
+        let used = in_words(sent.saturating_add(received));
+        parts.push(format!("{used} of {} this month", in_words(limit)));
+    }
+    parts.extend(
+        vendor["lost_after_ms"]
+            .as_u64()
+            .map(|ms| format!("lost after {}", time(ms / 1000))),
+    );
+    (!parts.is_empty()).then(|| parts.join(", "))
+}
+
+/// In the largest unit that gives a whole number.
+fn time(seconds: u64) -> String {
+    let mut units = [(86_400, "d"), (3600, "h"), (60, "min")].into_iter();
+    let (length, unit) = units
+        .find(|(length, _)| seconds.is_multiple_of(*length))
+        .unwrap_or((1, "s"));
+    format!("{}{unit}", seconds / length)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{in_table, parse_lost_after};
+    use serde_json::json;
+
+    #[test]
+    fn lost_after_needs_a_unit() {
+        assert_eq!(parse_lost_after("14h"), Ok(50_400_000));
+        assert_eq!(parse_lost_after("default"), Ok(0));
+        assert!(parse_lost_after("14").is_err());
+    }
+
+    #[test]
+    fn shows_only_the_limits_that_are_set() {
+        assert_eq!(in_table(&json!({ "traffic": { "sent_bytes": 5 } })), None);
+        let traffic =
+            json!({ "upload_rate": 625_000, "monthly_limit": 100_u64 << 30, "sent_bytes": 20_u64 << 30 });
+        assert_eq!(
+            in_table(&json!({ "traffic": traffic, "lost_after_ms": 50_400_000 })).as_deref(),
+            Some("up 5 Mbit/s, 20 GiB of 100 GiB this month, lost after 14h")
+        );
+    }
+}

@@ -1,0 +1,136 @@
+//! How moves respect vendors' monthly traffic limits, and vendors that may be offline for longer.
+//!
+//! Both hold repair back, and both give way to a chunk that is on its last available copy. Such a repair is *urgent*: it
+//! may use the traffic that vendors keep in reserve, and it never waits for an offline vendor.
+
+use super::Look;
+use super::send::Way;
+use crate::leader::leadership::Leadership;
+use crate::leader::moves::Inner;
+use std::collections::BTreeSet;
+use ullage_model::fat::lost_after::{self, Timeouts};
+use ullage_model::fat::moves::{self, Need, Obstacle, Vendors};
+use ullage_model::fat::query;
+use ullage_model::fat::rows::{CopyRow, CopyState, Health, StoredChunk, VendorState};
+use ullage_model::ids::VendorId;
+use ullage_model::store::{Read, StoreError};
+use ullage_model::wire::traffic::TrafficState;
+
+/// What holds moves back in one turn.
+#[derive(Debug, Default)]
+pub(super) struct Limits {
+    /// The vendors as urgent repair sees them. `None` if no vendor is near its monthly limit.
+    with_reserves: Option<Vendors>,
+    /// Offline vendors whose copies no longer count, but which have not been declared lost.
+    expected_back: BTreeSet<VendorId>,
+}
+
+impl Limits {
+    /// Reads the limits, and adds each vendor's reported traffic state to `vendors`.
+    pub(super) fn read(
+        rows: &impl Read,
+        leadership: &Leadership,
+        timeouts: Timeouts,
+        vendors: &mut Vendors,
+    ) -> Result<Self, StoreError> {
+        let mut limits = Self::default();
+        let restricted = leadership.soft.traffic_states(TrafficState::NearLimit);
+        for view in &mut vendors.all {
+            view.traffic = restricted.get(&view.row.vendor).copied().unwrap_or_default();
+            if view.plan.given_up {
+                let setting = lost_after::get(rows, (&view.row, &view.plan), timeouts, vendors.now)?;
+                if setting.is_some_and(|setting| setting.remaining_ms.is_some()) {
+                    limits.expected_back.insert(view.row.vendor);
+                }
+            }
+        }
+        if !restricted.is_empty() {
+            let mut with_reserves = vendors.clone();
+            for view in &mut with_reserves.all {
+                if view.traffic < TrafficState::Exhausted {
+                    view.traffic = TrafficState::Normal;
+                }
+            }
+            limits.with_reserves = Some(with_reserves);
+        }
+        Ok(limits)
+    }
+}
+
+impl<R: Read> Look<'_, R> {
+    /// What `chunk` needs, within the vendors' traffic limits.
+    pub(super) fn need(&self, chunk: &StoredChunk) -> Result<Need, StoreError> {
+        let need = moves::need(self.rows, self.vendors, chunk)?;
+        let (Need::Waiting(_), Some(with_reserves)) = (&need, &self.limits.with_reserves) else {
+            return Ok(need);
+        };
+        Ok(match moves::need(self.rows, with_reserves, chunk)? {
+            copy @ Need::Copy { .. } if self.is_urgent(chunk) => copy,
+            Need::Copy { .. } => Need::Waiting(Obstacle::TrafficLimit),
+            _ if self.online_copies(chunk).next().is_some() && self.available_copies(chunk) == 0 => {
+                Need::Waiting(Obstacle::TrafficLimit)
+            }
+            _ => need,
+        })
+    }
+
+    /// Whether `chunk` lacks copies and has only one on an online vendor.
+    pub(super) fn is_urgent(&self, chunk: &StoredChunk) -> bool {
+        chunk.health.lacks_copies() && self.online_copies(chunk).count() <= 1
+    }
+
+    /// Whether the repair of `chunk` can wait, because it has two available copies and the missing ones are expected back.
+    pub(super) fn is_postponed(&self, chunk: &StoredChunk) -> Result<bool, StoreError> {
+        let (copies, expected_back) = (&chunk.row.copies, &self.limits.expected_back);
+        let is_expected =
+            |copy: &&CopyRow| copy.state == CopyState::Away && expected_back.contains(&copy.vendor);
+        let expected = copies.iter().filter(is_expected).count();
+        // A drain cannot finish before its chunks have all their copies.
+        let is_draining = copies.iter().any(|copy| copy.state == CopyState::Leaving);
+        if expected == 0
+            || is_draining
+            || chunk.health != Health::Degraded
+            || self.available_copies(chunk) < 2
+        {
+            return Ok(false);
+        }
+        let good = copies.iter().filter(|copy| copy.state == CopyState::Good).count();
+        Ok(query::class(self.rows, &chunk.class)?
+            .is_some_and(|class| good + expected >= class.copies as usize))
+    }
+
+    /// Drops the sources that are near their monthly limit, as long as another source can reach a target.
+    pub(super) fn spare_limited_sources(&self, inner: &Inner, way: &mut Way) {
+        let is_unlimited = |vendor| {
+            let view = self.vendors.get(vendor);
+            view.is_some_and(|view| view.traffic == TrafficState::Normal)
+        };
+        let reaches_target = |from| {
+            way.targets
+                .iter()
+                .any(|to| !inner.has_failed(from, *to, self.now))
+        };
+        if way
+            .sources
+            .iter()
+            .any(|(_, from)| is_unlimited(*from) && reaches_target(*from))
+        {
+            way.sources.retain(|(_, from)| is_unlimited(*from));
+        }
+    }
+
+    /// The traffic state of each online vendor that has a readable copy of `chunk`.
+    fn online_copies(&self, chunk: &StoredChunk) -> impl Iterator<Item = TrafficState> {
+        let readable = chunk.row.copies.iter().filter(|copy| copy.state.is_readable());
+        readable
+            .filter_map(|copy| self.vendors.get(copy.vendor))
+            .filter(|view| matches!(view.row.state, VendorState::Healthy | VendorState::Stale))
+            .map(|view| view.traffic)
+    }
+
+    /// The number of copies of `chunk` that clients can read.
+    fn available_copies(&self, chunk: &StoredChunk) -> usize {
+        let states = self.online_copies(chunk);
+        states.filter(|state| *state < TrafficState::AtLimit).count()
+    }
+}

@@ -1,0 +1,102 @@
+//! The operator's setting that a particular vendor may be offline for longer before it is declared lost.
+//!
+//! Such a vendor goes through the same steps as any other: after the cluster's usual timeout its copies stop counting, and
+//! its chunks enter the repair queue. The setting only makes the leader postpone the repair of those chunks that still
+//! have two available copies. A chunk on its last copy is therefore never repaired later than it would be without the
+//! setting, whichever vendors fail in whichever order.
+
+use crate::cluster_time::ClusterTime;
+use crate::codec::versioned;
+use crate::command::Reply;
+use crate::fat::rows::{VendorPlan, VendorRow, VendorState};
+use crate::fat::vendor;
+use crate::ids::VendorId;
+use crate::rejection::{Rejection, check_level};
+use crate::step::{ReadRows, Step, Stop};
+use crate::store::{Column, Read, StoreError};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+/// The format level from which the setting is stored.
+pub const LOST_AFTER_LEVEL: u32 = 7;
+/// The longest time that can be set, in ms: 30 days.
+pub const LOST_AFTER_MS_MAX: u64 = 30 * 24 * 3_600_000;
+
+/// A vendor's setting. Without this row, the cluster's timeout applies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LostAfterRow {
+    /// How long the vendor may be offline, in ms of cluster time.
+    pub offline_ms: u64,
+}
+
+versioned!(LostAfterRow);
+
+/// When a vendor with its own setting is declared lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LostAfter {
+    /// The time that applies, in ms: the setting, or the cluster's timeout if that is longer.
+    pub offline_ms: u64,
+    /// Set while the vendor is dead and is still expected back: the time until it is declared lost, in ms.
+    pub remaining_ms: Option<u64>,
+}
+
+/// The leader's timeouts for all vendors, in ms since a vendor's last heartbeat.
+#[derive(Clone, Copy, Debug)]
+pub struct Timeouts {
+    /// Until it is dead.
+    pub dead_ms: u64,
+    /// Until its copies stop counting.
+    pub give_up_ms: u64,
+}
+
+impl Timeouts {
+    /// The time until a dead vendor has been offline for `offline_ms`. `None` if it is not dead, or that time has passed.
+    #[must_use]
+    pub fn remaining_ms(self, plan: &VendorPlan, offline_ms: u64, now: ClusterTime) -> Option<u64> {
+        let elapsed = now.since(plan.silent?).saturating_add(self.dead_ms);
+        offline_ms.checked_sub(elapsed).filter(|left| *left > 0)
+    }
+}
+
+/// `Column::Vendors`: `L`, then the vendor's id.
+fn key(vendor: VendorId) -> Bytes {
+    Bytes::from([b"L".as_slice(), &vendor.0.to_be_bytes()].concat())
+}
+
+/// The setting of the vendor of `row` and `plan`, if it has one. A vendor that is being drained is not waited for.
+///
+/// # Errors
+/// When the store fails.
+pub fn get(
+    rows: &impl Read,
+    (row, plan): (&VendorRow, &VendorPlan),
+    timeouts: Timeouts,
+    now: ClusterTime,
+) -> Result<Option<LostAfter>, StoreError> {
+    let setting: Option<LostAfterRow> = rows.row(Column::Vendors, &key(row.vendor))?;
+    Ok(setting.map(|setting| {
+        let offline_ms = setting.offline_ms.max(timeouts.give_up_ms);
+        let is_expected = row.state == VendorState::Dead && plan.drain.is_none();
+        LostAfter {
+            offline_ms,
+            remaining_ms: timeouts
+                .remaining_ms(plan, offline_ms, now)
+                .filter(|_| is_expected),
+        }
+    }))
+}
+
+/// Sets the time, or with 0 returns to the cluster's timeout. Idempotent.
+pub(crate) fn set<R: Read>(step: &mut Step<'_, R>, id: VendorId, offline_ms: u64) -> Result<Reply, Stop> {
+    check_level(step.level, LOST_AFTER_LEVEL)?;
+    vendor::require_admitted(step, id)?;
+    match offline_ms {
+        0 => step.delete(Column::Vendors, key(id)),
+        1..=LOST_AFTER_MS_MAX => step.put(Column::Vendors, key(id), &LostAfterRow { offline_ms }),
+        _ => {
+            let reason = "a vendor can be offline for at most 30 days before it is declared lost";
+            return Err(Rejection::Invalid(reason.to_owned()).into());
+        }
+    }
+    Ok(Reply::Done)
+}
