@@ -57,8 +57,8 @@ pub enum Error {
         /// What the last copies tried said.
         reason: String,
     },
-    /// A read was ended: it took longer than reads are waited for, or what it read was replaced after the
-    /// gateway's session had ended.
+    /// A read was ended: it waited too long for memory, or what it read was replaced after its registration had
+    /// expired.
     #[error("the read was cut: {0}")]
     Cut(&'static str),
     /// The key-encryption key is not the cluster's.

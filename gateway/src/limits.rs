@@ -148,12 +148,18 @@ pub const NO_ROOM_KEPT: Duration = Duration::from_millis(500);
 pub const ROOM_WAIT: Duration = Duration::from_secs(10);
 /// Left-over blobs and damage reports waiting to be told, each.
 pub const LEFTOVERS_MAX: usize = 65_536;
-/// Plaintext bytes fetched by one read request: the first of a long read, and others when memory allows.
+/// Plaintext bytes fetched by one read request. The first size is for the start of a long read and for slow or
+/// unmeasured links, the second for fast links when memory allows.
 pub const SEGMENT_BYTES: (u64, u64) = (8 * FRAME_BYTES, 32 * FRAME_BYTES);
 /// Plaintext bytes one read may be ahead of its client, in chunks of its object.
 pub const READ_AHEAD_CHUNKS: u64 = 2;
+/// Upper bounds of that in bytes: normally, and when the bandwidth-delay product of the links needs more.
+pub const READ_AHEAD_BYTES: (u64, u64) = (8 * SEGMENT_BYTES.1, READ_MEMORY / 4);
 /// Segments of one read in flight.
-pub const SEGMENTS_IN_FLIGHT: usize = 8;
+pub const SEGMENTS_IN_FLIGHT: usize = 64;
+/// How long a read waits for memory while the reads that hold it wait for slow vendors. It is below the 60 s after
+/// which the AWS SDKs give up.
+pub const READ_ADMISSION_WAIT: Duration = Duration::from_secs(45);
 /// How long a transfer to or from a vendor may stand still, no byte moved and no word heard, before it goes on
 /// elsewhere: while the path has no experience of its own, at least, and at most. A vendor lets a chunk wait for memory
 /// for 4 s before it says that it is overloaded: that word should be waited for.
@@ -168,11 +174,12 @@ pub const HEDGE_AFTER: Duration = Duration::from_millis(300);
 pub const HEDGE_BETWEEN: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 /// Second reads for the sake of speed: one in so many reads, and so many in a row.
 pub const HEDGES: (u32, u32) = (20, 8);
-/// How long one read request may take.
-pub const READ_WAIT: Duration = Duration::from_secs(10);
+/// How long a read request may wait for its next frame while the vendor serves other requests, in addition to the
+/// time that those need.
+pub const READ_STARVED: Duration = Duration::from_secs(30);
 /// Times the locations of one segment are asked for again.
 pub const RELOCATIONS: u32 = 2;
-/// A read older than this is cut, before the metadata service stops waiting for it.
+/// A read older than this registers again, before the metadata service stops waiting for it.
 pub const READ_LIFE: Duration = Duration::from_millis(READER_MS - READER_MS / 20);
 /// Entries of each settings cache.
 pub const CACHED_SETTINGS: usize = 10_000;

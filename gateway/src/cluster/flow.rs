@@ -2,9 +2,9 @@
 //!
 //! Transfers to one vendor share its link, so the duration of one transfer says little: eight transfers on a healthy
 //! link each take eight times as long as one. This module therefore measures the link as a whole, as the bytes that
-//! all transfers moved divided by the time during which the link had work. It admits transfers in FIFO order while
-//! less than [`BUFFERED`] plus one round trip of that rate is in flight. The others wait here, where waiting costs
-//! the vendor nothing and the caller can still choose another vendor.
+//! all transfers moved divided by the time during which the link had work. It admits transfers while less than
+//! [`BUFFERED`] plus one round trip of that rate is in flight. The others wait here, ordered by priority and then by
+//! arrival, where waiting costs the vendor nothing and the caller can still choose another vendor.
 //!
 //! A link that has not been measured starts with [`LIMIT_MIN`] bytes. While the limit is what holds a link back, the
 //! measured rate is one limit per round trip, so the limit grows by a large factor with every round trip.
@@ -15,13 +15,17 @@ mod tests;
 use crate::cluster::paths::Way;
 use crate::environment::Clock;
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use ullage_model::ids::VendorId;
 
 /// How much work a link may have in flight beyond its bandwidth-delay product.
 pub const BUFFERED: Duration = Duration::from_secs(2);
+/// The same for reads. They have no fsync to wait for, and a read that is still queued can move to another copy.
+const BUFFERED_READS: Duration = Duration::from_secs(1);
 /// The limit of bytes in flight on a link that is very slow or has not been measured.
 pub const LIMIT_MIN: u64 = 256 * 1024;
 /// A link that moves fewer bytes per second than this, over all of its transfers, counts as stalled.
@@ -53,6 +57,8 @@ pub struct Load {
     pub round_trip: Duration,
     /// Bytes that admitted transfers have yet to move.
     pub in_flight: u64,
+    /// How much work the link may have in flight beyond its bandwidth-delay product.
+    pub buffered: Duration,
     /// Bytes of the transfers that wait for admission.
     pub queued: u64,
     /// How long the link has had transfers in flight without progress. Progress below [`RATE_MIN`] only slows the
@@ -64,7 +70,7 @@ impl Load {
     /// Transfers are admitted while fewer bytes than this are in flight.
     #[must_use]
     pub fn limit(&self) -> u64 {
-        bytes_in(BUFFERED + self.round_trip, self.rate.unwrap_or(0)).max(LIMIT_MIN)
+        bytes_in(self.buffered + self.round_trip, self.rate.unwrap_or(0)).max(LIMIT_MIN)
     }
 
     /// Whether a new transfer would be admitted at once.
@@ -107,24 +113,35 @@ impl Flows {
     ///
     /// The queue of a frozen vendor does not move: race this against [`Flows::stalled`].
     pub async fn admit(&self, vendor: VendorId, way: Way, bytes: u64) -> Permit {
+        self.enqueue(vendor, way, bytes, 0).await
+    }
+
+    /// As [`Flows::admit`], but joins the queue at once, ahead of the transfers with a greater `priority` value.
+    #[must_use]
+    pub fn enqueue(&self, vendor: VendorId, way: Way, bytes: u64, priority: u64) -> Admission {
         let link = self.link(vendor, way);
-        let (ticket, admitted) = {
-            let now = link.clock.monotonic();
-            let mut state = link.state();
-            if state.load(now).has_capacity() {
-                state.start(bytes, now);
-                (None, None)
-            } else {
-                let (ticket, admitted) = state.enqueue(bytes);
-                (Some(ticket), Some(admitted))
-            }
+        let now = link.clock.monotonic();
+        let mut state = link.state();
+        let (place, admitted) = if state.load(now).has_capacity() {
+            state.start(bytes, now);
+            (None, None)
+        } else {
+            let (place, admitted) = state.enqueue(bytes, priority);
+            (Some(place), Some(admitted))
         };
-        let permit = Permit::new(link, bytes, ticket);
-        if let Some(admitted) = admitted {
-            // The sender is dropped on admission; that is the signal.
-            let _ = admitted.await;
+        drop(state);
+        Admission {
+            permit: Some(Permit::new(link, bytes, place)),
+            admitted,
         }
-        permit
+    }
+
+    /// Whether transfers wait for the link of any vendor.
+    #[must_use]
+    pub fn has_backlog(&self, way: Way) -> bool {
+        let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
+        let index = usize::from(way == Way::Read);
+        links.values().any(|both| both[index].state().queued > 0)
     }
 
     /// Admits a transfer of `bytes` if that needs no waiting.
@@ -196,14 +213,63 @@ impl Flows {
             return Arc::clone(&both[index]);
         }
         drop(links);
-        let new = || {
+        let new = |buffered| {
             Arc::new(Link {
                 clock: Arc::clone(&self.clock),
-                state: Mutex::default(),
+                state: Mutex::new(State {
+                    buffered,
+                    ..State::default()
+                }),
             })
         };
         let mut links = self.links.write().unwrap_or_else(PoisonError::into_inner);
-        Arc::clone(&links.entry(vendor).or_insert_with(|| [new(), new()])[index])
+        Arc::clone(
+            &links
+                .entry(vendor)
+                .or_insert_with(|| [new(BUFFERED), new(BUFFERED_READS)])[index],
+        )
+    }
+}
+
+/// A position in a link's queue: the priority, then the order of arrival.
+type Place = (u64, u64);
+
+/// A transfer that waits for its link, and resolves to its [`Permit`]. Dropping it leaves the queue.
+#[derive(Debug)]
+pub struct Admission {
+    permit: Option<Permit>,
+    /// The sender is dropped on admission.
+    admitted: Option<oneshot::Receiver<()>>,
+}
+
+impl Admission {
+    /// Changes the priority of a transfer that is still queued.
+    pub fn set_priority(&mut self, priority: u64) {
+        let Some(Permit {
+            link,
+            place: Some(place),
+            ..
+        }) = &mut self.permit
+        else {
+            return;
+        };
+        let mut state = link.state();
+        if let Some(waiter) = state.queue.remove(&*place) {
+            place.0 = priority;
+            state.queue.insert(*place, waiter);
+        }
+    }
+}
+
+impl Future for Admission {
+    type Output = Permit;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Permit> {
+        if let Some(admitted) = &mut self.admitted {
+            let _closed = ready!(Pin::new(admitted).poll(cx));
+            self.admitted = None;
+        }
+        self.permit.take().map_or(Poll::Pending, Poll::Ready)
     }
 }
 
@@ -214,16 +280,16 @@ pub struct Permit {
     bytes: u64,
     remaining: u64,
     /// Its place in the queue, if it had to wait.
-    ticket: Option<u64>,
+    place: Option<Place>,
 }
 
 impl Permit {
-    fn new(link: Arc<Link>, bytes: u64, ticket: Option<u64>) -> Self {
+    fn new(link: Arc<Link>, bytes: u64, place: Option<Place>) -> Self {
         Self {
             link,
             bytes,
             remaining: bytes,
-            ticket,
+            place,
         }
     }
 
@@ -258,7 +324,7 @@ impl Drop for Permit {
     fn drop(&mut self) {
         let now = self.link.clock.monotonic();
         let mut state = self.link.state();
-        let was_queued = self.ticket.and_then(|ticket| state.queue.remove(&ticket));
+        let was_queued = self.place.and_then(|place| state.queue.remove(&place));
         if was_queued.is_some() {
             state.queued -= self.bytes;
             return;
@@ -290,12 +356,13 @@ impl Link {
 
 #[derive(Debug, Default)]
 struct State {
+    buffered: Duration,
     transfers: u32,
     /// The full sizes of the admitted transfers.
     admitted: u64,
     in_flight: u64,
-    /// Sizes of the waiting transfers by ticket. The queue is empty whenever `in_flight` is below the limit.
-    queue: BTreeMap<u64, (u64, oneshot::Sender<()>)>,
+    /// Sizes of the waiting transfers. The queue is empty whenever `in_flight` is below the limit.
+    queue: BTreeMap<Place, (u64, oneshot::Sender<()>)>,
     queued: u64,
     next_ticket: u64,
     round_trip: Duration,
@@ -310,6 +377,7 @@ impl State {
     fn load(&self, now: Duration) -> Load {
         Load {
             rate: self.meter.rate(now),
+            buffered: self.buffered,
             round_trip: self.round_trip,
             in_flight: self.in_flight,
             queued: self.queued,
@@ -333,12 +401,13 @@ impl State {
         self.in_flight += bytes;
     }
 
-    fn enqueue(&mut self, bytes: u64) -> (u64, oneshot::Receiver<()>) {
+    fn enqueue(&mut self, bytes: u64, priority: u64) -> (Place, oneshot::Receiver<()>) {
         let (sender, receiver) = oneshot::channel();
         self.next_ticket += 1;
-        self.queue.insert(self.next_ticket, (bytes, sender));
+        let place = (priority, self.next_ticket);
+        self.queue.insert(place, (bytes, sender));
         self.queued += bytes;
-        (self.next_ticket, receiver)
+        (place, receiver)
     }
 
     fn admit_queued(&mut self, now: Duration) {

@@ -5,6 +5,7 @@ mod averages;
 mod distance;
 mod score;
 
+use crate::cluster::flow::Flows;
 use crate::limits::{HEDGE_AFTER, HEDGE_BETWEEN, PATIENCE};
 use averages::{Averages, Mean, to_f64};
 use score::Typical;
@@ -24,6 +25,9 @@ const NEWEST: f64 = 0.2;
 const COOLING: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
 /// The least of that after silence.
 const SILENT_COOLING: Duration = Duration::from_secs(8);
+/// A vendor that sent nothing at all while a hedge overtook it is read last for so many times as long as it was
+/// waited for, up to the given time.
+const READ_LAST: (u32, Duration) = (20, Duration::from_secs(10));
 /// A failure is half forgotten after so long.
 const FAILURE_HALF_LIFE_S: f64 = 30.0;
 /// Slower than so many times the median is an outlier, if also slower by [`OUTLIER_MS`].
@@ -158,9 +162,9 @@ pub struct PathView {
     pub write_ms: f64,
     /// Mean ms of a read.
     pub read_ms: f64,
-    /// Mean bytes per second of large transfers to it.
+    /// Bytes per second to it: of the whole link if that was measured recently, else of single large transfers.
     pub write_bytes_per_s: f64,
-    /// Mean bytes per second of large transfers from it.
+    /// The same from it.
     pub read_bytes_per_s: f64,
     /// Decaying share of failures, 0 to 1.
     pub failures: f64,
@@ -172,6 +176,19 @@ pub struct PathView {
     pub direct: bool,
     /// Why it is not used for writes while others are there.
     pub discarded: Option<Discarded>,
+}
+
+impl PathView {
+    /// Replaces the rates of single transfers with those of the whole link, where `flows` has measured them.
+    #[must_use]
+    pub fn with_link_rates(self, flows: &Flows) -> Self {
+        let rate = |way| flows.rate(self.vendor, way).map(to_f64);
+        Self {
+            write_bytes_per_s: rate(Way::Write).unwrap_or(self.write_bytes_per_s),
+            read_bytes_per_s: rate(Way::Read).unwrap_or(self.read_bytes_per_s),
+            ..self
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -191,6 +208,7 @@ struct Path {
     /// Since when it has taken nothing, being too busy.
     busy_since: Option<Duration>,
     cooling_until: Duration,
+    read_last_until: Duration,
     in_flight: u32,
     relay_trouble_until: Duration,
     last_direct_transfer: Option<Duration>,
@@ -228,6 +246,7 @@ impl Path {
         self.in_a_row = 0;
         self.busy_since = None;
         self.cooling_until = Duration::ZERO;
+        self.read_last_until = Duration::ZERO;
     }
 
     /// Whether it is there, though it takes nothing now. One that does not come round is as good as away.
@@ -254,6 +273,7 @@ impl Path {
                     Discarded::Failing
                 })
             }
+            VendorState::Healthy if way == Way::Read && self.read_last_until > now => Some(Discarded::Busy),
             VendorState::Healthy if !is_judged => None,
             VendorState::Healthy if typical.is_outlier(averages) => Some(Discarded::Outlier),
             VendorState::Healthy if typical.is_too_slow(averages) => Some(Discarded::TooSlow),
@@ -341,9 +361,14 @@ impl PathTable {
         });
     }
 
-    /// A read that has gone on for this long was overtaken by one from another vendor.
-    pub fn overtaken(&self, vendor: VendorId, now: Duration, waited: Duration) {
+    /// A read that has gone on for this long was overtaken by one from another vendor. `was_silent`: the vendor
+    /// sent nothing in that time, for this read or any other.
+    pub fn overtaken(&self, vendor: VendorId, now: Duration, waited: Duration, was_silent: bool) {
         self.with(vendor, |path| {
+            if was_silent {
+                let until = now + waited.saturating_mul(READ_LAST.0).min(READ_LAST.1);
+                path.read_last_until = path.read_last_until.max(until);
+            }
             let ms = waited.as_secs_f64() * 1000.0;
             if path.read.ms.0.is_none_or(|mean| ms > mean) {
                 path.read.add(waited, now);

@@ -212,7 +212,11 @@ impl Store {
     pub fn paths(&self) -> Vec<PathView> {
         let context = &self.engine.context;
         let states = self.view().states();
-        context.paths.view(&states, context.clock.monotonic())
+        let paths = context.paths.view(&states, context.clock.monotonic());
+        paths
+            .into_iter()
+            .map(|path| path.with_link_rates(&context.flows))
+            .collect()
     }
 
     /// Stores a body as an object or as a part of an upload, whichever `upload` finishes as.

@@ -84,7 +84,12 @@ async fn a_wrong_kek_is_told_at_the_start() {
 #[tokio::test(start_paused = true)]
 async fn a_short_object_is_one_request_and_a_long_one_begins_with_few_bytes() {
     let (short, long) = ullage_gateway::limits::SEGMENT_BYTES;
-    let harness = Harness::new(Setup::default()).await;
+    // With two vendors, the first read measures a link to every later object. Unmeasured links get short segments.
+    let harness = Harness::new(Setup {
+        vendors: 2,
+        ..Setup::default()
+    })
+    .await;
     for (bytes, first, requests) in [
         (short, short, 1),
         (short + 1, short + 1, 1),

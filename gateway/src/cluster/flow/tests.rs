@@ -56,12 +56,12 @@ async fn admits_in_order_and_forgets_cancelled_waiters() {
 async fn the_limit_covers_a_long_fast_link_after_two_round_trips() {
     let flows = flows();
     for _ in 0..2 {
-        let limit = flows.load(VENDOR, Way::Read).limit();
-        let mut permit = flows.admit(VENDOR, Way::Read, limit).await;
+        let limit = flows.load(VENDOR, Way::Write).limit();
+        let mut permit = flows.admit(VENDOR, Way::Write, limit).await;
         sleep(SECOND / 10).await;
         permit.progressed(limit);
     }
-    assert!(flows.load(VENDOR, Way::Read).limit() > 12_500_000);
+    assert!(flows.load(VENDOR, Way::Write).limit() > 12_500_000);
 }
 
 #[tokio::test(start_paused = true)]
@@ -102,4 +102,16 @@ async fn a_probe_behind_a_queue_does_not_raise_the_round_trip() {
     drop(permit);
     flows.probed(VENDOR, SECOND / 2);
     assert_eq!(flows.load(VENDOR, Way::Read).round_trip, SECOND / 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transfer_that_becomes_urgent_passes_the_queue() {
+    let flows = flows();
+    let running = flows.admit(VENDOR, Way::Read, MIB).await;
+    let mut earlier = flows.enqueue(VENDOR, Way::Read, MIB, 1);
+    let mut later = flows.enqueue(VENDOR, Way::Read, MIB, 2);
+    later.set_priority(0);
+    drop(running);
+    assert!((&mut earlier).now_or_never().is_none());
+    assert!(later.now_or_never().is_some());
 }

@@ -1,33 +1,40 @@
-//! One segment of one chunk: from the best copy, from the next one too if that is slow, from any other if it fails.
-//! What is handed on was verified.
+//! Fetches one segment of one chunk. Only verified bytes are handed on.
+//!
+//! The segment first waits for capacity on the link of the vendor that is expected to deliver it soonest. While it
+//! waits it moves to another copy if that vendor's backlog has become shorter, which spreads reads over all copies in
+//! proportion to their rates. Segments that are close to their client's position are admitted before read-ahead.
+//!
+//! A request is never limited in its total duration. If it falls behind, a second request (a hedge) goes to another
+//! copy, and if it fails, the next copy takes over. All requests fill one buffer and ask only for the missing frames.
 
-use crate::cluster::paths::{Fault, Transfer, Way};
+use super::choose;
+use super::hedge::{self, Reason};
+use super::transfer::{ReadFault, Transfer, blame, has_stalled};
+use crate::cluster::flow::{Admission, Permit};
+use crate::cluster::paths::Way;
 use crate::cluster::session::Session;
 use crate::crypt::BlobKey;
 use crate::data::engine::Engine;
 use crate::data::get::locate::Locator;
-use crate::data::get::verify::{FrameSpan, Opening};
+use crate::data::get::verify::FrameSpan;
 use crate::error::Error;
-use crate::limits::{HEDGE_BETWEEN, READ_WAIT, RELOCATIONS, SEGMENT_BYTES};
-use crate::memory::{PooledBuffer, Reservation};
+use crate::limits::{HEDGE_BETWEEN, RELOCATIONS, SEGMENT_BYTES};
+use crate::memory::Reservation;
 use bytes::Bytes;
-use futures::StreamExt;
-use futures::future::BoxFuture;
-use futures::stream::FuturesUnordered;
-use std::collections::VecDeque;
+use futures::FutureExt as _;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Poll};
 use std::time::Duration;
-use ullage_model::fat::rows::{ChunkRow, CopyRow, CopyState, VendorState};
+use tokio::time::Instant;
+use ullage_model::fat::rows::{ChunkRow, CopyRow};
 use ullage_model::ids::VendorId;
 use ullage_model::limits::FRAME_BYTES;
 use ullage_model::units::stored_bytes;
-use ullage_model::wire::agent::DamagedCopy;
-use ullage_model::wire::chunk::{ChunkRefusal, ReadRequest};
 use ullage_model::wire::metad::{LocateSource, SpanPlace};
 
-/// Scores within so many points of the best are as good: the load is shared among them. Half the speed of the best
-/// costs about as many: below it, that the bytes are in memory where they were read before is worth more.
-const AS_GOOD: u16 = 100;
+/// How often a segment checks its requests and its place in the queue.
+const CHECK_INTERVAL: Duration = HEDGE_BETWEEN.0;
 
 /// Frames to be fetched.
 #[derive(Clone, Debug)]
@@ -46,6 +53,8 @@ pub struct Segment {
     pub source: LocateSource,
     /// First plaintext byte wanted, as `source` counts.
     pub offset: u64,
+    /// How far the client has read, counted like `offset`.
+    pub client_position: Arc<AtomicU64>,
     /// For tracing only.
     pub request_id: u64,
 }
@@ -65,19 +74,30 @@ pub async fn fetch(
     mut segment: Segment,
     reservation: Arc<Reservation>,
 ) -> Result<Bytes, Error> {
+    let capacity = usize::try_from(segment.span.plaintext_bytes()).unwrap_or(usize::MAX);
+    let mut buffer = engine.pool.take(capacity, Some(reservation));
     let mut relocations = 0;
     loop {
-        let failed = match fetch_once(&engine, &session, &segment, &reservation).await {
-            Ok(buffer) => {
-                engine.context.metrics.read_bytes.inc_by(segment.bytes as u64);
-                return Ok(Bytes::from_owner(buffer).slice(segment.skip..segment.skip + segment.bytes));
-            }
-            Err(failed) => failed,
+        let before = buffer.bytes.len();
+        let round = Round {
+            engine: &engine,
+            session: &session,
+            segment: &segment,
+            plain: &mut buffer.bytes,
+            transfers: Vec::new(),
+            waiting: None,
+            tried: Vec::new(),
+            last_failure: None,
+        };
+        let Err(failed) = round.run().await else {
+            engine.context.metrics.read_bytes.inc_by(segment.bytes as u64);
+            return Ok(Bytes::from_owner(buffer).slice(segment.skip..segment.skip + segment.bytes));
         };
         if session.is_gone() {
             return Err(Error::SessionLost);
         }
-        relocations += 1;
+        // A round that brought frames does not count; the number of frames bounds such rounds.
+        relocations += u32::from(buffer.bytes.len() == before);
         if relocations > RELOCATIONS {
             let blob = segment.key.blob();
             tracing::error!(%blob, chunk = %segment.row.chunk, reason = %failed, "no copy of a chunk can be read");
@@ -94,252 +114,193 @@ pub async fn fetch(
     }
 }
 
-/// Tries the copies in order; a slow one is not waited for before the next is tried.
-async fn fetch_once(
-    engine: &Engine,
-    session: &Arc<Session>,
-    segment: &Segment,
-    reservation: &Arc<Reservation>,
-) -> Result<PooledBuffer, String> {
-    let (paths, clock) = (&engine.context.paths, &engine.context.clock);
-    let mut copies = order(engine, session, segment);
-    let mut running: FuturesUnordered<BoxFuture<'_, Read>> = FuturesUnordered::new();
-    let mut started: Vec<(VendorId, Duration)> = Vec::new();
-    let mut last = "it has no copies".to_owned();
-    let mut hedge = Duration::ZERO;
-    engine.hedges.earn();
-    loop {
-        if running.is_empty() {
-            let Some(copy) = copies.pop_front() else {
-                return Err(last);
-            };
-            hedge = paths.hedge_after(copy.vendor);
-            started.push((copy.vendor, clock.monotonic()));
-            running.push(Box::pin(read_copy(engine, session, segment, copy, reservation)));
-        }
-        tokio::select! {
-            biased;
-            Some((vendor, read)) = running.next() => {
-                started.retain(|(other, _)| *other != vendor);
-                match read {
-                    Ok(buffer) => {
-                        let now = clock.monotonic();
-                        for (slower, began) in started {
-                            paths.overtaken(slower, now, now.saturating_sub(began));
-                        }
-                        return Ok(buffer);
-                    }
-                    Err(reason) => last = reason,
-                }
-            }
-            () = tokio::time::sleep(hedge), if !copies.is_empty() => {
-                if !engine.hedges.may(hedge) {
-                    // Dear enough when nothing has come by then.
-                    hedge = HEDGE_BETWEEN.1;
-                } else if let Some(copy) = copies.pop_front() {
-                    engine.context.metrics.hedges.inc();
-                    hedge = hedge.max(paths.hedge_after(copy.vendor));
-                    started.push((copy.vendor, clock.monotonic()));
-                    running.push(Box::pin(read_copy(engine, session, segment, copy, reservation)));
-                }
-            }
-        }
-    }
-}
-
-/// A read of a copy at a vendor that is over.
-type Read = (VendorId, Result<PooledBuffer, String>);
-
-/// Copies by path, best first; those that are damaged or about to go come last. Of paths that are as good, every
-/// gateway takes the same for the same bytes: so they come from a medium once, and into the memory of one vendor.
-fn order(engine: &Engine, session: &Session, segment: &Segment) -> VecDeque<CopyRow> {
-    let row = &segment.row;
-    let view = session.view();
-    let now = engine.context.clock.monotonic();
-    let mut ordered = VecDeque::with_capacity(row.copies.len());
-    for wanted in [true, false] {
-        let copies = || {
-            row.copies
-                .iter()
-                .filter(|copy| (copy.state == CopyState::Good) == wanted)
-        };
-        let states: Vec<(VendorId, VendorState)> = copies()
-            .map(|copy| (copy.vendor, view.state(copy.vendor)))
-            .collect();
-        if states.is_empty() {
-            continue;
-        }
-        let mut ranking = engine.context.paths.rank(&states, Way::Read, now);
-        let best = ranking.chosen.first().map_or(0, |&(_, score)| score);
-        let as_good = ranking
-            .chosen
-            .iter()
-            .take_while(|&&(_, score)| score + AS_GOOD >= best)
-            .count();
-        ranking.chosen[..as_good].sort_by_cached_key(|&(vendor, _)| turn(segment, vendor));
-        let discarded = ranking.discarded.iter().map(|&(vendor, ..)| vendor);
-        for vendor in ranking.chosen.iter().map(|&(vendor, _)| vendor).chain(discarded) {
-            ordered.extend(copies().find(|copy| copy.vendor == vendor).cloned());
-        }
-    }
-    ordered
-}
-
-/// Where `vendor` comes among those as good for a segment: any order, other for the next bytes of the chunk, and the
-/// same whenever these are read.
-fn turn(segment: &Segment, vendor: VendorId) -> [u8; 32] {
-    let mut hasher = blake3::Hasher::new();
-    let chunk = segment.row.chunk;
-    for part in [
-        chunk.lease.0,
-        u64::from(chunk.counter),
-        run(segment.span.first),
-        vendor.0,
-    ] {
-        hasher.update(&part.to_be_bytes());
-    }
-    *hasher.finalize().as_bytes()
-}
-
-async fn read_copy(
-    engine: &Engine,
-    session: &Arc<Session>,
-    segment: &Segment,
-    copy: CopyRow,
-    reservation: &Arc<Reservation>,
-) -> Read {
-    let vendor = copy.vendor;
-    let began = engine.context.clock.monotonic();
-    engine.context.paths.began(vendor);
-    let _in_flight = Ended { engine, vendor };
-    let read = tokio::time::timeout(
-        READ_WAIT,
-        read_frames(engine, session, segment, &copy, reservation),
-    )
-    .await;
-    let read = read.unwrap_or(Err(ReadFault::Silent));
-    let now = engine.context.clock.monotonic();
-    if matches!(read, Err(ReadFault::Silent)) {
-        let waited = now.saturating_sub(began);
-        engine.context.paths.outwaited(vendor, Way::Read, now, waited);
-    }
-    let outcome = match read {
-        Ok(buffer) => {
-            let transfer = Transfer {
-                way: Way::Read,
-                bytes: buffer.bytes.len() as u64,
-                took: now.saturating_sub(began),
-            };
-            engine.context.paths.succeeded(vendor, now, transfer);
-            let bytes = stored_bytes(transfer.bytes);
-            engine.context.transfers.read(vendor, &copy.device_class, bytes);
-            engine.context.metrics.reads.with_label_values(&["good"]).inc();
-            return (vendor, Ok(buffer));
-        }
-        Err(fault) => fault,
-    };
-    blame(engine, session, segment, &copy, &outcome, now);
-    (vendor, Err(format!("{vendor}: {outcome}")))
-}
-
-fn blame(
-    engine: &Engine,
-    session: &Session,
-    segment: &Segment,
-    copy: &CopyRow,
-    fault: &ReadFault,
-    now: Duration,
-) {
-    let copy_id = segment.row.copy_id(copy);
-    let (label, path_fault, lost) = match fault {
-        ReadFault::Untrue(_) => ("damaged", Some(Fault::Lied), Some(false)),
-        ReadFault::Refused(ChunkRefusal::CopyDamaged(_)) => ("damaged", None, Some(false)),
-        // A copy that has moved is not in the FAT under this name any more: then the report is passed over.
-        ReadFault::Refused(ChunkRefusal::NotFound(_)) => ("not_found", None, Some(true)),
-        ReadFault::Refused(ChunkRefusal::Overloaded | ChunkRefusal::NotReady) => {
-            ("busy", Some(Fault::Busy), None)
-        }
-        ReadFault::Refused(_) => ("failed", Some(Fault::Failed), None),
-        ReadFault::Silent => ("silent", Some(Fault::Silent), None),
-        ReadFault::Unknown => ("unknown_vendor", None, None),
-    };
-    engine.context.metrics.reads.with_label_values(&[label]).inc();
-    tracing::debug!(vendor = %copy.vendor, copy = %copy_id, %fault, "a copy could not be read");
-    if let Some(path_fault) = path_fault {
-        engine.context.paths.failed(copy.vendor, now, path_fault);
-    }
-    if let Some(lost) = lost {
-        session.damaged(copy.vendor, DamagedCopy { copy: copy_id, lost });
-    }
-}
-
-/// Why a copy was not read.
-#[derive(Debug, thiserror::Error)]
-enum ReadFault {
-    /// The vendor refused or the link failed.
-    #[error(transparent)]
-    Refused(#[from] ChunkRefusal),
-    /// The vendor sent bytes that are not the copy's.
-    #[error(transparent)]
-    Untrue(#[from] crate::data::get::verify::VerifyError),
-    /// Nothing came from the vendor in time.
-    #[error("nothing came in time")]
-    Silent,
-    /// The gateway has no grant for the vendor.
-    #[error("not a vendor of this cluster any more")]
-    Unknown,
-}
-
-async fn read_frames(
-    engine: &Engine,
-    session: &Session,
-    segment: &Segment,
-    copy: &CopyRow,
-    reservation: &Arc<Reservation>,
-) -> Result<PooledBuffer, ReadFault> {
-    let view = session.view();
-    let info = view.vendors.get(&copy.vendor).ok_or(ReadFault::Unknown)?;
-    let request = ReadRequest {
-        session: session.id,
-        grant: info.read_grant.clone(),
-        copy: segment.row.copy_id(copy),
-        // Chunks have at most 512 frames.
-        first_frame: u32::try_from(segment.span.first).unwrap_or(u32::MAX),
-        frames: u32::try_from(segment.span.count).unwrap_or(u32::MAX),
-        request_id: segment.request_id,
-    };
-    // Time without a byte, not the time of the whole: a slow path gets on too.
-    let patience = engine.context.paths.patience(copy.vendor, Way::Read);
-    let asked = engine.context.agents.read(copy.vendor, request);
-    let asked = tokio::time::timeout(patience, asked).await;
-    let mut stored = asked.map_err(|_| ReadFault::Silent)??;
-    let capacity = usize::try_from(segment.span.plaintext_bytes()).unwrap_or(usize::MAX);
-    let mut buffer = engine.pool.take(capacity, Some(Arc::clone(reservation)));
-    let mut opening = Opening::new(&segment.key, segment.span);
-    loop {
-        let next = tokio::time::timeout(patience, stored.next()).await;
-        let Some(bytes) = next.map_err(|_| ReadFault::Silent)? else {
-            break;
-        };
-        match opening.push(&bytes?, &mut buffer.bytes) {
-            Ok(()) => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
-    match opening.finish() {
-        Ok(()) => Ok(buffer),
-        // It stopped early without a word: as if the link had failed.
-        Err(_) => Err(ReadFault::Refused(ChunkRefusal::Cut)),
-    }
-}
-
-struct Ended<'a> {
+/// One attempt at a segment, in which each copy is requested at most once.
+struct Round<'a> {
     engine: &'a Engine,
-    vendor: VendorId,
+    session: &'a Session,
+    segment: &'a Segment,
+    /// The verified frames from the start of the span.
+    plain: &'a mut Vec<u8>,
+    transfers: Vec<Transfer<'a>>,
+    waiting: Option<Waiting<'a>>,
+    tried: Vec<&'a CopyRow>,
+    last_failure: Option<String>,
 }
 
-impl Drop for Ended<'_> {
-    fn drop(&mut self) {
-        self.engine.context.paths.ended(self.vendor);
+/// A request that waits for capacity on its vendor's link.
+struct Waiting<'a> {
+    copy: &'a CopyRow,
+    admission: Admission,
+    since: Duration,
+}
+
+enum Event {
+    Admitted(Permit),
+    /// The transfer at this index has ended.
+    Ended(usize, Result<(), ReadFault>),
+    Check,
+}
+
+impl<'a> Round<'a> {
+    async fn run(mut self) -> Result<(), String> {
+        self.engine.hedges.earn();
+        let mut check = std::pin::pin!(tokio::time::sleep(CHECK_INTERVAL));
+        loop {
+            if self.transfers.is_empty() && self.waiting.is_none() {
+                let Some(copy) = self.best_copy() else {
+                    return Err(self.last_failure.unwrap_or_else(|| "it has no copies".to_owned()));
+                };
+                self.wait_for(copy);
+            }
+            // Bytes that have arrived are taken first, so that a gateway that was paused does not blame the vendor.
+            let event = std::future::poll_fn(|cx| match self.poll(cx) {
+                Poll::Pending => check.as_mut().poll(cx).map(|()| Event::Check),
+                event @ Poll::Ready(_) => event,
+            });
+            match event.await {
+                Event::Admitted(permit) => {
+                    self.start(permit);
+                    continue;
+                }
+                Event::Ended(at, outcome) => self.end(at, outcome),
+                Event::Check if self.transfers.is_empty() && self.session.is_gone() => {
+                    return Err("the gateway's session has ended".to_owned());
+                }
+                Event::Check => {
+                    self.check();
+                    check.as_mut().reset(Instant::now() + CHECK_INTERVAL);
+                }
+            }
+            if self.missing_bytes() == 0 {
+                self.transfers.drain(..).for_each(Transfer::cancel);
+                return Ok(());
+            }
+        }
+    }
+
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Event> {
+        for (at, transfer) in self.transfers.iter_mut().enumerate() {
+            if let Poll::Ready(outcome) = transfer.poll(cx, self.plain) {
+                return Poll::Ready(Event::Ended(at, outcome));
+            }
+        }
+        match &mut self.waiting {
+            Some(waiting) => waiting.admission.poll_unpin(cx).map(Event::Admitted),
+            None => Poll::Pending,
+        }
+    }
+
+    /// The stored bytes of the frames that are not verified yet.
+    fn missing_bytes(&self) -> u64 {
+        stored_bytes(self.segment.span.plaintext_bytes()) - stored_bytes(self.plain.len() as u64)
+    }
+
+    /// The distance from the client's position: the segment that the client needs next goes first.
+    fn priority(&self) -> u64 {
+        let position = self.segment.client_position.load(Ordering::Relaxed);
+        self.segment.offset.saturating_sub(position)
+    }
+
+    fn best_copy(&self) -> Option<&'a CopyRow> {
+        let candidates = choose::candidates(self.engine, self.session, self.segment, &self.tried);
+        let queued_at = self.waiting.as_ref().map(|waiting| waiting.copy.vendor);
+        let flows = &self.engine.context.flows;
+        choose::soonest(flows, &candidates, self.missing_bytes(), queued_at)
+    }
+
+    fn wait_for(&mut self, copy: &'a CopyRow) {
+        let context = &self.engine.context;
+        let (bytes, priority) = (self.missing_bytes(), self.priority());
+        self.waiting = Some(Waiting {
+            copy,
+            admission: context.flows.enqueue(copy.vendor, Way::Read, bytes, priority),
+            since: context.clock.monotonic(),
+        });
+    }
+
+    fn start(&mut self, permit: Permit) {
+        let Some(Waiting { copy, .. }) = self.waiting.take() else {
+            return;
+        };
+        if !self.transfers.is_empty() {
+            if self.missing_bytes() == 0 {
+                return;
+            }
+            // The first request may have caught up while the hedge was queued.
+            match self.hedge_reason(copy, 0) {
+                Some(reason) if self.engine.hedges.may(reason) => self.engine.context.metrics.hedges.inc(),
+                _ => return,
+            }
+        }
+        self.tried.push(copy);
+        let frames = self.plain.len() as u64 / FRAME_BYTES;
+        match Transfer::start(self.engine, self.session, self.segment, copy, frames, permit) {
+            Ok(transfer) => self.transfers.push(transfer),
+            Err(fault) => self.failed(copy, &fault),
+        }
+    }
+
+    fn end(&mut self, at: usize, outcome: Result<(), ReadFault>) {
+        let transfer = self.transfers.remove(at);
+        match outcome {
+            Ok(()) => transfer.succeeded(),
+            Err(fault) => self.failed(transfer.copy, &fault),
+        }
+    }
+
+    fn failed(&mut self, copy: &CopyRow, fault: &ReadFault) {
+        blame(self.engine, self.session, self.segment, copy, fault);
+        self.last_failure = Some(format!("{}: {fault}", copy.vendor));
+    }
+
+    /// Ends the requests that have stalled, and decides where the next request waits, if one is needed.
+    fn check(&mut self) {
+        let context = &self.engine.context;
+        let now = context.clock.monotonic();
+        while let Some(at) = self.transfers.iter().position(|it| it.has_timed_out(now)) {
+            let transfer = &self.transfers[at];
+            let waited = transfer.pace(now).stalled_for;
+            context
+                .paths
+                .outwaited(transfer.copy.vendor, Way::Read, now, waited);
+            self.end(at, Err(ReadFault::Silent));
+        }
+        // The queue of a frozen vendor does not move. Its requests in flight record the failure.
+        let frozen = self.waiting.take_if(|waiting| {
+            let load = context.flows.load(waiting.copy.vendor, Way::Read);
+            has_stalled(
+                &context.paths,
+                waiting.copy.vendor,
+                &load,
+                now.saturating_sub(waiting.since),
+            )
+        });
+        if let Some(Waiting { copy, .. }) = frozen {
+            self.tried.push(copy);
+            self.last_failure = Some(format!("{}: {}", copy.vendor, ReadFault::Silent));
+        }
+        if self.missing_bytes() == 0 {
+            return;
+        }
+        let next = self.best_copy().filter(|copy| {
+            let reason = || self.hedge_reason(copy, self.missing_bytes());
+            self.transfers.is_empty() || reason().is_some_and(|it| self.engine.hedges.could(it))
+        });
+        let priority = self.priority();
+        match (next, &mut self.waiting) {
+            (Some(copy), Some(waiting)) if waiting.copy == copy => waiting.admission.set_priority(priority),
+            (Some(copy), _) => self.wait_for(copy),
+            (None, _) => self.waiting = None,
+        }
+    }
+
+    /// Why all requests in flight should be hedged at `copy`, whose link would have `bytes` more to move.
+    fn hedge_reason(&self, copy: &CopyRow, bytes: u64) -> Option<Reason> {
+        let context = &self.engine.context;
+        let now = context.clock.monotonic();
+        let other = context.flows.load(copy.vendor, Way::Read);
+        let reason = |transfer: &Transfer<'_>| hedge::reason(&transfer.pace(now), &other, bytes);
+        // `None` is the least, and then the reason that needs the budget.
+        self.transfers.iter().map(reason).min().flatten()
     }
 }

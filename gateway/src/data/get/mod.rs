@@ -4,12 +4,15 @@
 //! A read is registered with its session before the metadata service is asked, so that no copy it may need is
 //! erased under it: an overwrite or a delete during a slow read does not harm it.
 
+mod choose;
 pub mod fetch;
 pub mod hedge;
 pub mod locate;
+mod transfer;
 pub mod verify;
 pub mod window;
 
+use crate::cluster::paths::Way;
 use crate::cluster::readers::Reader;
 use crate::cluster::session::Session;
 use crate::crypt::BlobKey;
@@ -17,14 +20,21 @@ use crate::data::engine::Engine;
 use crate::data::object_keys::ReadKey;
 use crate::error::Error;
 use crate::kek::ObjectKey;
-use crate::limits::{PRESSURE_LOOK, READ_AHEAD_CHUNKS, SEGMENT_BYTES, SEGMENTS_IN_FLIGHT, SENT_COPIED_BYTES};
+use crate::limits::{
+    PRESSURE_LOOK, READ_ADMISSION_WAIT, READ_AHEAD_BYTES, READ_AHEAD_CHUNKS, SEGMENT_BYTES,
+    SEGMENTS_IN_FLIGHT, SENT_COPIED_BYTES,
+};
 use crate::memory::Reservation;
 use bytes::Bytes;
+use choose::Links;
 use fetch::{Segment, fetch};
 use futures::{Stream, stream};
 use locate::Locator;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+use tokio_util::task::AbortOnDropHandle;
+use tracing::Instrument as _;
 use ullage_model::ids::{BucketId, VersionId, VersionName};
 use ullage_model::limits::{FRAME_BYTES, LOCATE_PAGE_CHUNKS};
 use ullage_model::namespace::rows::{DeleteMarkerRow, Extent, VersionRow, Versioning};
@@ -34,7 +44,7 @@ use ullage_model::wire::metad::{
     SpanPlace,
 };
 use verify::{FrameSpan, Opening};
-use window::{OneAtATime, Registered, Window};
+use window::{Fetching, OneAtATime, Registered, Window};
 
 /// Chunks whose places come with the version.
 const FIRST_PAGE_CHUNKS: u32 = 16;
@@ -221,6 +231,7 @@ impl Object {
             key: None,
             scheduled: first,
             delivered: first,
+            position: Arc::new(AtomicU64::new(first)),
             end,
             window: Arc::default(),
             registered: None,
@@ -244,6 +255,8 @@ pub struct ObjectStream {
     scheduled: u64,
     /// Everything before was handed on.
     delivered: u64,
+    /// `delivered` as the segments in flight see it.
+    position: Arc<AtomicU64>,
     end: u64,
     /// What is fetched ahead of the client.
     window: Arc<Window>,
@@ -310,14 +323,18 @@ impl ObjectStream {
     async fn next_or_fail(&mut self) -> Result<Bytes, Error> {
         loop {
             let now = self.engine.context.clock.monotonic();
-            if self.reading.reader.is_overdue(now) {
-                return Err(Error::Cut("it took longer than reads are waited for"));
-            }
             if self.reading.session.is_gone() {
-                self.go_on_under_another_session().await?;
+                self.sessions += 1;
+                if self.sessions > SESSIONS_PER_READ {
+                    return Err(Error::SessionLost);
+                }
+                self.register_again().await?;
+            } else if self.reading.reader.is_overdue(now) {
+                self.register_again().await?;
             }
             if let Some(piece) = self.piece() {
                 self.delivered += piece.len() as u64;
+                self.position.store(self.delivered, Ordering::Relaxed);
                 return Ok(piece);
             }
             self.object_key
@@ -346,13 +363,9 @@ impl ObjectStream {
         }
     }
 
-    /// Copies may have been erased since the session ended: what is not handed on yet is located again, and must
-    /// still be the same version.
-    async fn go_on_under_another_session(&mut self) -> Result<(), Error> {
-        self.sessions += 1;
-        if self.sessions > SESSIONS_PER_READ {
-            return Err(Error::SessionLost);
-        }
+    /// Copies may have been erased since the session ended or the read's registration expired. What is not handed on
+    /// yet is located again, and must still be the same version.
+    async fn register_again(&mut self) -> Result<(), Error> {
         self.window.clear();
         self.scheduled = self.delivered;
         self.reading = Reading::begin(&self.engine).await?;
@@ -367,7 +380,7 @@ impl ObjectStream {
                 Ok(())
             }
             _ => Err(Error::Cut(
-                "it was replaced after the gateway's session had ended",
+                "the object was replaced or deleted after the read's registration had expired",
             )),
         }
     }
@@ -387,16 +400,26 @@ impl ObjectStream {
                 self.window.push(Box::pin(std::future::ready(Ok(bytes))), None);
                 continue;
             }
-            let window = span.extent.chunk_bytes * READ_AHEAD_CHUNKS;
-            if self.scheduled - self.delivered >= window {
+            let wanted = self.end - self.scheduled;
+            let links = match &span.place {
+                SpanPlace::Chunk { row, .. } if wanted > SEGMENT_BYTES.0 => {
+                    Links::of(&self.engine.context.flows, row)
+                }
+                _ => Links::default(),
+            };
+            let usual = READ_AHEAD_BYTES
+                .0
+                .min(span.extent.chunk_bytes * READ_AHEAD_CHUNKS);
+            if self.scheduled - self.delivered >= usual.max(links.read_ahead()) {
                 return Ok(());
             }
-            let wanted = self.end - self.scheduled;
-            let (memory, most) = if self.window.in_flight() == 0 {
-                self.head_memory(wanted).await?
+            let is_head = self.window.in_flight() == 0;
+            let (memory, most) = if is_head {
+                self.head_memory(wanted, links).await?
             } else {
-                match self.engine.read_memory.try_borrow(SEGMENT_BYTES.1.min(wanted)) {
-                    Some(borrowed) => (Arc::new(borrowed), SEGMENT_BYTES.1),
+                let most = links.segment_bytes();
+                match self.engine.read_memory.try_borrow(most.min(wanted)) {
+                    Some(borrowed) => (Arc::new(borrowed), most),
                     None => return Ok(()),
                 }
             };
@@ -404,18 +427,22 @@ impl ObjectStream {
             self.scheduled += segment.bytes as u64;
             let engine = Arc::clone(&self.engine);
             let session = Arc::clone(&self.reading.session);
-            let fetching = fetch(engine, session, segment, Arc::clone(&memory));
-            self.window.push(Box::pin(fetching), Some(&memory));
+            let mut fetching: Fetching = Box::pin(fetch(engine, session, segment, Arc::clone(&memory)));
+            if !is_head || self.scheduled < self.end {
+                fetching = in_background(fetching);
+            }
+            self.window.push(fetching, Some(&memory));
         }
         Ok(())
     }
 
-    /// Memory for the segment at the head, and how many bytes that may have. It is short, so that first bytes come soon, unless
-    /// one request can fetch all that is `wanted`.
-    async fn head_memory(&mut self, wanted: u64) -> Result<(Arc<Reservation>, u64), Error> {
+    /// Memory for the segment at the head, and how many bytes that may have. It is short, so that first bytes come
+    /// soon, unless one request can fetch all that is `wanted` and the links are not known to be slow.
+    async fn head_memory(&mut self, wanted: u64, links: Links) -> Result<(Arc<Reservation>, u64), Error> {
         let own = self.own_memory().await?;
         let (short, long) = SEGMENT_BYTES;
         if (short + 1..=long).contains(&wanted)
+            && !links.are_slow()
             && let Some(borrowed) = self.engine.read_memory.try_borrow(wanted)
         {
             return Ok((Arc::new(borrowed), long));
@@ -424,17 +451,21 @@ impl ObjectStream {
     }
 
     /// The memory that the read is admitted with. A read that gave way has been admitted before: it waits for as
-    /// long as reads are waited for.
+    /// long as reads are waited for. A new read waits longer than usual while slow vendors are what holds the memory.
     async fn own_memory(&mut self) -> Result<Arc<Reservation>, Error> {
         if let Some(own) = self.window.own() {
             return Ok(own);
         }
         let needed = SEGMENT_BYTES.0.min(self.end - self.delivered);
+        let context = &self.engine.context;
+        let until = context.clock.monotonic() + READ_ADMISSION_WAIT;
         let own = loop {
             let admitted = self.admitted(needed).await;
-            let now = self.engine.context.clock.monotonic();
+            let now = context.clock.monotonic();
             match admitted {
-                Err(Error::SlowDown(_)) if self.registered.is_some() => {
+                Err(Error::SlowDown(_))
+                    if self.registered.is_some() || (now < until && context.flows.has_backlog(Way::Read)) =>
+                {
                     if self.reading.reader.is_overdue(now) {
                         return Err(Error::Cut("it took longer than reads are waited for"));
                     }
@@ -514,6 +545,7 @@ impl ObjectStream {
             bytes: usize::try_from(stop - start).unwrap_or(usize::MAX),
             source,
             offset: self.scheduled,
+            client_position: Arc::clone(&self.position),
             request_id: self.name.request_id,
         })
     }
@@ -569,6 +601,19 @@ impl ObjectStream {
             }
         }
     }
+}
+
+/// Runs a segment as a task. The window is polled only while the client asks for bytes, and a segment that stood
+/// still in between would occupy its vendor's link and make it look stalled to all other reads.
+fn in_background(fetching: Fetching) -> Fetching {
+    let task = AbortOnDropHandle::new(tokio::spawn(fetching.in_current_span()));
+    Box::pin(async move {
+        match task.await {
+            Ok(fetched) => fetched,
+            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+            Err(_) => Err(Error::Cut("the gateway is shutting down")),
+        }
+    })
 }
 
 /// The source that later pages of a version's bytes go by.

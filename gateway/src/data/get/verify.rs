@@ -89,7 +89,23 @@ impl<'a> Opening<'a> {
         }
     }
 
-    /// Opens what `stored` completes, appending the plaintext to `plain`.
+    /// As [`Opening::new`], for stored bytes that begin after the first `frames` of the span.
+    #[must_use]
+    pub fn after(key: &'a BlobKey, span: FrameSpan, frames: u64) -> Self {
+        Self {
+            opened: frames,
+            ..Self::new(key, span)
+        }
+    }
+
+    /// The frames of the span that are done, including those before the first stored byte.
+    #[must_use]
+    pub fn frames_done(&self) -> u64 {
+        self.opened
+    }
+
+    /// Opens what `stored` completes, appending the plaintext to `plain`. Frames that `plain` already holds are
+    /// skipped, so several requests for one span can fill the same buffer.
     ///
     /// # Errors
     /// When a frame does not verify or too many bytes come. What was appended before is verified.
@@ -125,7 +141,7 @@ impl<'a> Opening<'a> {
     ///
     /// # Errors
     /// When frames are missing.
-    pub fn finish(self) -> Result<(), VerifyError> {
+    pub fn finish(&self) -> Result<(), VerifyError> {
         let missing = self.span.count - self.opened;
         if missing > 0 {
             Err(VerifyError::TooShort { missing })
@@ -135,6 +151,10 @@ impl<'a> Opening<'a> {
     }
 
     fn open(&mut self, stored: &[u8], plain: &mut Vec<u8>) -> Result<(), VerifyError> {
+        if plain.len() as u64 > self.opened * FRAME_BYTES {
+            self.opened += 1;
+            return Ok(());
+        }
         let frame = self.span.first + self.opened;
         let name = frame_name(
             self.span.index,

@@ -1,0 +1,170 @@
+//! Which copy a segment is read from, and how large segments and the read-ahead are on the links at hand.
+//!
+//! Copies have an order of preference by the scores of their paths. The preferred copy is used unless another one
+//! would deliver the segment clearly sooner. On a fast network backlogs are short, so near copies get the reads; on
+//! slow lines backlogs decide, so every uplink is used.
+
+use super::fetch::{Segment, run};
+use crate::cluster::flow::{Flows, Load, bytes_in};
+use crate::cluster::paths::{Discarded, Way};
+use crate::cluster::session::Session;
+use crate::data::engine::Engine;
+use crate::limits::{READ_AHEAD_BYTES, SEGMENT_BYTES};
+use std::time::Duration;
+use ullage_model::fat::rows::{ChunkRow, CopyRow, CopyState, VendorState};
+use ullage_model::ids::VendorId;
+
+/// Scores within so many points of the best are as good: the load is shared among them. Half the speed of the best
+/// costs about as many: below it, that the bytes are in memory where they were read before is worth more.
+const AS_GOOD: u16 = 100;
+
+/// Bytes per second from which a link counts as fast: a long segment then takes an eighth of a second.
+const FAST_RATE: u64 = 8 * SEGMENT_BYTES.1;
+/// How much later than the soonest copy a preferred copy may deliver: on a slow link, and on a fast one.
+const PREFERENCE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(200));
+/// Shorter round trips need no additional read-ahead, and on a busy machine they mostly measure scheduling.
+const LONG_ROUND_TRIP: Duration = Duration::from_millis(10);
+/// Read-ahead in bandwidth-delay products. The measured rate lags while TCP and the read-ahead itself still grow.
+const READ_AHEAD_PRODUCTS: u32 = 8;
+
+/// The links to the copies of one chunk.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Links {
+    best_rate: Option<u64>,
+    /// The sum of the long links' bandwidth-delay products, times [`READ_AHEAD_PRODUCTS`].
+    products: u64,
+}
+
+impl Links {
+    pub(super) fn of(flows: &Flows, row: &ChunkRow) -> Self {
+        let mut links = Self::default();
+        for copy in &row.copies {
+            let load = flows.load(copy.vendor, Way::Read);
+            links.best_rate = links.best_rate.max(load.rate);
+            if load.round_trip >= LONG_ROUND_TRIP {
+                let product = bytes_in(load.round_trip * READ_AHEAD_PRODUCTS, load.rate.unwrap_or(0));
+                links.products = links.products.saturating_add(product);
+            }
+        }
+        links
+    }
+
+    /// Whether a link was measured and none is fast.
+    pub(super) fn are_slow(self) -> bool {
+        self.best_rate.is_some_and(|rate| rate < FAST_RATE)
+    }
+
+    /// Segments are short unless a link is known to be fast, so that slow links finish at about the same time.
+    pub(super) fn segment_bytes(self) -> u64 {
+        if is_fast(self.best_rate) {
+            SEGMENT_BYTES.1
+        } else {
+            SEGMENT_BYTES.0
+        }
+    }
+
+    /// The read-ahead that keeps these links busy.
+    pub(super) fn read_ahead(self) -> u64 {
+        self.products.min(READ_AHEAD_BYTES.1)
+    }
+}
+
+fn is_fast(rate: Option<u64>) -> bool {
+    rate.is_some_and(|rate| rate >= FAST_RATE)
+}
+
+/// The copies that the next request may go to, in order of preference. Slow vendors are among them. A vendor that
+/// has failed recently or is offline, and after those a copy that is damaged or about to be deleted, is returned
+/// only when nothing else is left.
+///
+/// Of paths that are as good, every gateway prefers the same for the same bytes, so that these are read from a disk
+/// once and cached by one vendor.
+pub(super) fn candidates<'a>(
+    engine: &Engine,
+    session: &Session,
+    segment: &'a Segment,
+    tried: &[&CopyRow],
+) -> Vec<&'a CopyRow> {
+    let untried = segment.row.copies.iter().filter(|copy| !tried.contains(copy));
+    let mut copies: Vec<&CopyRow> = untried.collect();
+    if copies.iter().any(|copy| copy.state == CopyState::Good) {
+        copies.retain(|copy| copy.state == CopyState::Good);
+    }
+    if copies.len() < 2 {
+        return copies;
+    }
+    let view = session.view();
+    let states: Vec<(VendorId, VendorState)> = copies
+        .iter()
+        .map(|copy| (copy.vendor, view.state(copy.vendor)))
+        .collect();
+    let context = &engine.context;
+    let mut ranking = context.paths.rank(&states, Way::Read, context.clock.monotonic());
+    let best = ranking.chosen.first().map_or(0, |&(_, score)| score);
+    let as_good = ranking
+        .chosen
+        .partition_point(|&(_, score)| score + AS_GOOD >= best);
+    ranking.chosen[..as_good].sort_by_cached_key(|&(vendor, _)| turn(segment, vendor));
+    let mut vendors: Vec<VendorId> = ranking.chosen.iter().map(|&(vendor, _)| vendor).collect();
+    for (vendor, _, why) in &ranking.discarded {
+        if matches!(why, Discarded::Outlier | Discarded::TooSlow) {
+            vendors.push(*vendor);
+        }
+    }
+    if vendors.is_empty() {
+        vendors.extend(ranking.discarded.first().map(|&(vendor, ..)| vendor));
+    }
+    let copy_at = |vendor: VendorId| copies.iter().copied().find(|copy| copy.vendor == vendor);
+    vendors.into_iter().filter_map(copy_at).collect()
+}
+
+/// The first of `candidates` that would deliver `bytes` about as soon as any other. A request that is already
+/// `queued_at` a vendor stays there on the same condition. It is compared by that vendor's whole backlog, including
+/// what is queued behind it, so that requests move until the backlogs take equally long.
+pub(super) fn soonest<'a>(
+    flows: &Flows,
+    candidates: &[&'a CopyRow],
+    bytes: u64,
+    queued_at: Option<VendorId>,
+) -> Option<&'a CopyRow> {
+    if candidates.len() < 2 {
+        return candidates.first().copied();
+    }
+    let load_of = |copy: &&CopyRow| flows.load(copy.vendor, Way::Read);
+    let loads: Vec<Load> = candidates.iter().map(load_of).collect();
+    let current = candidates.iter().position(|copy| Some(copy.vendor) == queued_at);
+    // An unmeasured link is assumed to be as fast as the best one; otherwise it would never be measured.
+    let assumed = loads
+        .iter()
+        .filter_map(|load| load.rate)
+        .max()
+        .unwrap_or(FAST_RATE);
+    let finish = |at: usize| {
+        let rate = loads[at].rate.or(Some(assumed));
+        let load = Load { rate, ..loads[at] };
+        load.stalled_for + load.expected(if current == Some(at) { 0 } else { bytes })
+    };
+    let best = (0..loads.len()).map(finish).min()?;
+    let is_good = |at: &usize| {
+        let (slow, fast) = PREFERENCE;
+        finish(*at) <= best + if is_fast(loads[*at].rate) { fast } else { slow }
+    };
+    let chosen = current.into_iter().chain(0..loads.len()).find(is_good)?;
+    Some(candidates[chosen])
+}
+
+/// Where `vendor` comes among those as good for a segment: any order, other for the next bytes of the chunk, and the
+/// same whenever these are read.
+fn turn(segment: &Segment, vendor: VendorId) -> [u8; 32] {
+    let mut hasher = blake3::Hasher::new();
+    let chunk = segment.row.chunk;
+    for part in [
+        chunk.lease.0,
+        u64::from(chunk.counter),
+        run(segment.span.first),
+        vendor.0,
+    ] {
+        hasher.update(&part.to_be_bytes());
+    }
+    *hasher.finalize().as_bytes()
+}

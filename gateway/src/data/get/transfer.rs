@@ -1,0 +1,222 @@
+//! One read request to one copy: its progress, its timeouts, and what its outcome says about the vendor.
+
+use super::fetch::Segment;
+use super::hedge::Pace;
+use super::verify::{Opening, VerifyError};
+use crate::cluster::agent_client::StoredStream;
+use crate::cluster::flow::{Load, Permit};
+use crate::cluster::paths::{self, Fault, PathTable, Way};
+use crate::cluster::session::Session;
+use crate::data::engine::Engine;
+use crate::limits::{PATIENCE, READ_STARVED};
+use futures::{StreamExt as _, TryFutureExt as _};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use ullage_model::fat::rows::CopyRow;
+use ullage_model::ids::VendorId;
+use ullage_model::units::stored_bytes;
+use ullage_model::wire::agent::DamagedCopy;
+use ullage_model::wire::chunk::{ChunkRefusal, ReadRequest};
+
+/// A request in flight. Dropping it cancels the request.
+pub(super) struct Transfer<'a> {
+    engine: &'a Engine,
+    pub(super) copy: &'a CopyRow,
+    permit: Permit,
+    stored: StoredStream,
+    opening: Opening<'a>,
+    began: Duration,
+    /// How long the link needed for its bytes in flight at the start; zero if it had not been measured.
+    expected: Duration,
+    /// When its last frame was complete, or when it began.
+    last_frame: Duration,
+    /// Plaintext bytes that it has added to the segment.
+    contributed: u64,
+}
+
+impl<'a> Transfer<'a> {
+    /// Requests the frames of `segment` after the first `frames`.
+    pub(super) fn start(
+        engine: &'a Engine,
+        session: &Session,
+        segment: &'a Segment,
+        copy: &'a CopyRow,
+        frames: u64,
+        permit: Permit,
+    ) -> Result<Self, ReadFault> {
+        let view = session.view();
+        let info = view.vendors.get(&copy.vendor).ok_or(ReadFault::Unknown)?;
+        let request = ReadRequest {
+            session: session.id,
+            grant: info.read_grant.clone(),
+            copy: segment.row.copy_id(copy),
+            // Chunks have at most 512 frames.
+            first_frame: u32::try_from(segment.span.first + frames).unwrap_or(u32::MAX),
+            frames: u32::try_from(segment.span.count - frames).unwrap_or(u32::MAX),
+            request_id: segment.request_id,
+        };
+        let context = &engine.context;
+        let began = context.clock.monotonic();
+        context.paths.began(copy.vendor);
+        Ok(Self {
+            engine,
+            copy,
+            expected: time_in_flight(&permit.load()),
+            permit,
+            stored: context
+                .agents
+                .read(copy.vendor, request)
+                .try_flatten_stream()
+                .boxed(),
+            opening: Opening::after(&segment.key, segment.span, frames),
+            began,
+            last_frame: began,
+            contributed: 0,
+        })
+    }
+
+    /// Verifies the bytes that have arrived and appends new frames to `plain`. Ready when the request has ended.
+    pub(super) fn poll(&mut self, cx: &mut Context<'_>, plain: &mut Vec<u8>) -> Poll<Result<(), ReadFault>> {
+        while let Some(bytes) = ready!(self.stored.poll_next_unpin(cx)) {
+            let bytes = bytes.map_err(ReadFault::Refused)?;
+            self.permit.progressed(bytes.len() as u64);
+            let (frames, length) = (self.opening.frames_done(), plain.len());
+            let pushed = self.opening.push(&bytes, plain);
+            self.contributed += (plain.len() - length) as u64;
+            pushed.map_err(ReadFault::Untrue)?;
+            if self.opening.frames_done() > frames {
+                self.last_frame = self.engine.context.clock.monotonic();
+            }
+        }
+        // A stream that ends early without an error counts as a failed link, not as a damaged copy.
+        Poll::Ready(
+            self.opening
+                .finish()
+                .map_err(|_| ReadFault::Refused(ChunkRefusal::Cut)),
+        )
+    }
+
+    /// Whether the vendor has stalled as a whole, or serves only other requests.
+    pub(super) fn has_timed_out(&self, now: Duration) -> bool {
+        let load = self.permit.load();
+        has_stalled(
+            &self.engine.context.paths,
+            self.copy.vendor,
+            &load,
+            now.saturating_sub(self.began),
+        ) || now.saturating_sub(self.last_frame) >= READ_STARVED + 4 * time_in_flight(&load)
+    }
+
+    pub(super) fn pace(&self, now: Duration) -> Pace {
+        let load = self.permit.load();
+        let elapsed = now.saturating_sub(self.began);
+        Pace {
+            elapsed,
+            allowed: self.engine.context.paths.hedge_after(self.copy.vendor)
+                + 2 * (load.round_trip + self.expected),
+            remaining: time_in_flight(&load).max(now.saturating_sub(self.last_frame)),
+            stalled_for: load.stalled_for,
+            round_trip: load.round_trip,
+        }
+    }
+
+    pub(super) fn succeeded(self) {
+        let context = &self.engine.context;
+        let now = context.clock.monotonic();
+        let transfer = paths::Transfer {
+            way: Way::Read,
+            bytes: self.contributed,
+            took: now.saturating_sub(self.began),
+        };
+        context.paths.succeeded(self.copy.vendor, now, transfer);
+        context.metrics.reads.with_label_values(&["good"]).inc();
+    }
+
+    /// Ends a request whose segment is complete.
+    pub(super) fn cancel(self) {
+        if self.opening.finish().is_ok() {
+            // Only the end of its stream is missing.
+            return self.succeeded();
+        }
+        let context = &self.engine.context;
+        let now = context.clock.monotonic();
+        let waited = now.saturating_sub(self.began);
+        let was_silent = self.contributed == 0 && self.permit.load().stalled_for >= waited;
+        context.paths.overtaken(self.copy.vendor, now, waited, was_silent);
+    }
+}
+
+impl Drop for Transfer<'_> {
+    fn drop(&mut self) {
+        let context = &self.engine.context;
+        context.paths.ended(self.copy.vendor);
+        if self.contributed > 0 {
+            let bytes = stored_bytes(self.contributed);
+            context
+                .transfers
+                .read(self.copy.vendor, &self.copy.device_class, bytes);
+        }
+    }
+}
+
+/// How long a link needs for its bytes in flight; zero if it has not been measured.
+fn time_in_flight(load: &Load) -> Duration {
+    load.rate
+        .map_or(Duration::ZERO, |_| load.time_for(load.in_flight))
+}
+
+/// Whether a vendor's link has been stalled for too long during the time that a request has `waited`.
+pub(super) fn has_stalled(paths: &PathTable, vendor: VendorId, load: &Load, waited: Duration) -> bool {
+    let stalled = load.stalled_for.min(waited);
+    // The first comparison spares healthy reads the lookup.
+    stalled >= PATIENCE.1 && stalled >= paths.patience(vendor, Way::Read) + 4 * load.round_trip
+}
+
+/// Records why a copy was not read. Only wrong bytes and the vendor's own admission count as damage; slowness never does.
+pub(super) fn blame(
+    engine: &Engine,
+    session: &Session,
+    segment: &Segment,
+    copy: &CopyRow,
+    fault: &ReadFault,
+) {
+    let now = engine.context.clock.monotonic();
+    let copy_id = segment.row.copy_id(copy);
+    let (label, path_fault, lost) = match fault {
+        ReadFault::Untrue(_) => ("damaged", Some(Fault::Lied), Some(false)),
+        ReadFault::Refused(ChunkRefusal::CopyDamaged(_)) => ("damaged", None, Some(false)),
+        // A copy that has moved is not in the FAT under this name any more: then the report is passed over.
+        ReadFault::Refused(ChunkRefusal::NotFound(_)) => ("not_found", None, Some(true)),
+        ReadFault::Refused(ChunkRefusal::Overloaded | ChunkRefusal::NotReady) => {
+            ("busy", Some(Fault::Busy), None)
+        }
+        ReadFault::Refused(_) => ("failed", Some(Fault::Failed), None),
+        ReadFault::Silent => ("silent", Some(Fault::Silent), None),
+        ReadFault::Unknown => ("unknown_vendor", None, None),
+    };
+    engine.context.metrics.reads.with_label_values(&[label]).inc();
+    tracing::debug!(vendor = %copy.vendor, copy = %copy_id, %fault, "a copy could not be read");
+    if let Some(path_fault) = path_fault {
+        engine.context.paths.failed(copy.vendor, now, path_fault);
+    }
+    if let Some(lost) = lost {
+        session.damaged(copy.vendor, DamagedCopy { copy: copy_id, lost });
+    }
+}
+
+/// Why a copy was not read.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ReadFault {
+    /// The vendor refused or the link failed.
+    #[error(transparent)]
+    Refused(#[from] ChunkRefusal),
+    /// The vendor sent bytes that are not the copy's.
+    #[error(transparent)]
+    Untrue(#[from] VerifyError),
+    /// The vendor sent nothing, or less than the minimum rate, for too long.
+    #[error("the vendor stopped sending")]
+    Silent,
+    /// The gateway has no grant for the vendor.
+    #[error("not a vendor of this cluster any more")]
+    Unknown,
+}
