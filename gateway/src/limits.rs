@@ -41,10 +41,10 @@ pub const SLICE_AGE: Duration = Duration::from_secs(10);
 pub const PART_FRAMES: usize = 8;
 /// Chunks up to this long go from the gateway to each vendor at once: the bytes are few, the waits are not.
 pub const FAN_OUT_BYTES: u64 = 64 * 1024;
-/// Base of the time a chunk may take until its receipts are there.
-pub const CHUNK_WAIT: Duration = Duration::from_secs(10);
-/// Bytes per second that a vendor must take, on top of [`CHUNK_WAIT`].
-pub const VENDOR_BYTES_PER_S_MIN: u64 = 1024 * 1024;
+/// A vendor whose round trip is at most this is presumed to be on the gateway's own, fast network.
+pub const NEAR_ROUND_TRIP: Duration = Duration::from_millis(10);
+/// The shortest time that a chunk waits for its slow copies after it has reached its write quorum.
+pub const QUORUM_GRACE_MIN: Duration = Duration::from_secs(2);
 /// Copies of one chunk that may be tried beyond those the class asks for, under one chunk id.
 pub const RESENDS_PER_CHUNK: usize = 4;
 /// Times one chunk is sent under a new id, after every vendor was tried.
@@ -207,13 +207,11 @@ const _: () = assert!(
 );
 const _: () = assert!(GRANT_SUCCESSOR_MS > GRANT_MARGIN_MS && LEASE_MS > GRANT_SUCCESSOR_MS);
 const _: () = assert!(
-    GRANT_MARGIN_MS > CHUNK_WAIT.as_secs() * 1000,
-    "a chunk sent under a grant is there before the grant ends"
+    GRANT_MARGIN_MS > PATIENCE.2.as_secs() * 1000,
+    "a chunk's header, on whose arrival the vendor checks the grant, arrives before the grant ends"
 );
 const _: () = assert!(
-    PATIENCE.1.as_millis() <= PATIENCE.0.as_millis()
-        && PATIENCE.0.as_millis() <= PATIENCE.2.as_millis()
-        && PATIENCE.2.as_millis() <= CHUNK_WAIT.as_millis()
+    PATIENCE.1.as_millis() <= PATIENCE.0.as_millis() && PATIENCE.0.as_millis() <= PATIENCE.2.as_millis()
 );
 const _: () = assert!(LEASE_RENEWED_MS > GRANT_MARGIN_MS);
 const _: () = assert!(SLICE_AGE.as_millis() < LEASE_MS as u128 / 2);

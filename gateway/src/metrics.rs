@@ -36,8 +36,12 @@ pub struct Metrics {
     pub chunks_stored: IntCounter,
     /// Chunks given up.
     pub chunks_failed: IntCounter,
-    /// Chunks stored with fewer copies than their class wants, because vendors were away.
+    /// Chunks stored with fewer copies than their class wants, because vendors were offline or slow.
     pub chunks_short: IntCounter,
+    /// Slow copies that were left to repair after the write quorum and the grace period.
+    pub copies_abandoned: IntCounter,
+    /// Transfers of chunks that wait for capacity on a vendor's link.
+    pub transfers_queued: IntGauge,
     /// Copies sent again to another vendor, by why the first try failed.
     pub copies_resent: IntCounterVec,
     /// Receipts that did not verify.
@@ -146,7 +150,17 @@ impl Metrics {
             chunks_short: counter(
                 registry,
                 "ullage_gateway_chunks_short_total",
-                "Chunks stored with fewer copies than their class wants, because vendors were away.",
+                "Chunks stored with fewer copies than their class wants, because vendors were offline or slow.",
+            )?,
+            copies_abandoned: counter(
+                registry,
+                "ullage_gateway_copies_abandoned_total",
+                "Slow copies that were left to repair after the write quorum and the grace period.",
+            )?,
+            transfers_queued: gauge(
+                registry,
+                "ullage_gateway_chunk_transfers_queued",
+                "Transfers of chunks that wait for capacity on a vendor's link.",
             )?,
             chunks_failed: counter(registry, "ullage_gateway_chunks_failed_total", "Chunks given up.")?,
             copies_resent: counters(

@@ -2,6 +2,7 @@
 //! used. Two sources: probes (round trip, hops, loss) and what became of transfers. No I/O; time is passed in.
 
 mod averages;
+mod chains;
 mod distance;
 mod score;
 
@@ -199,6 +200,7 @@ struct Path {
     relayed_ms: Mean,
     relayed: u32,
     round_trip_ms: Mean,
+    distance: chains::Distance,
     hops: Option<u8>,
     /// Share of answered probes.
     reach: Mean,
@@ -408,6 +410,7 @@ impl PathTable {
     pub fn probed(&self, vendor: VendorId, round_trip: Duration, hops: Option<u8>, lost: u32) {
         self.with(vendor, |path| {
             path.round_trip_ms.add(round_trip.as_secs_f64() * 1000.0);
+            path.distance.probed(round_trip);
             path.hops = hops.or(path.hops);
             (0..lost).for_each(|_| path.reach.add(0.0));
             path.reach.add(1.0);
@@ -422,7 +425,9 @@ impl PathTable {
     /// A vendor could not be reached from another one, which may be the other one's fault: for a while it is
     /// sent to directly.
     pub fn relay_failed(&self, vendor: VendorId, now: Duration) {
-        self.with(vendor, |path| path.relay_trouble_until = now + COOLING.1);
+        self.with(vendor, |path| {
+            path.relay_trouble_until = path.relay_trouble_until.max(now + COOLING.1)
+        });
     }
 
     /// Whether any of `vendors` should not be reached by way of another one.

@@ -42,6 +42,8 @@ use ullage_model::wire::metad::{
     AllocateRequest, AllocateReservedRequest, MetadError, OpenSessionReply, ProvisionalFat, Query,
     QueryReply, RenewSessionReply, ResolveRequest, SubmitReply, SubmitRequest, VendorInfo,
 };
+use ullage_model::wire::traffic::TrafficReport;
+use ullage_model::wire::trust::TrustRules;
 
 /// What the gateway knows of the cluster, replaced as a whole at each sign of life.
 #[derive(Clone, Debug)]
@@ -64,6 +66,10 @@ pub struct View {
     pub format_level: u32,
     /// What the rules of its classes find of its vendors: see [`View::by_rule`].
     pub by_rules: ByRules,
+    /// The traffic of vendors whose owners have set limits.
+    pub traffic: BTreeMap<VendorId, TrafficReport>,
+    /// Placement rules that follow from limited trust in vendors.
+    pub trust: TrustRules,
 }
 
 impl View {
@@ -99,6 +105,8 @@ impl View {
                 .collect(),
             inline: reply.inline,
             format_level: reply.format_level,
+            traffic: reply.traffic.into_iter().collect(),
+            trust: reply.trust,
         }
     }
 

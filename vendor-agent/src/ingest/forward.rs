@@ -44,7 +44,8 @@ pub(super) fn start(agent: &Arc<Agent>, admitted: &Admitted, reports: Reports) -
 }
 
 /// Passes on what comes back, at most one outcome per hop, and says so if the next hop says nothing. Goes on when
-/// nobody listens any more: the hops behind are served all the same.
+/// nobody listens any more: the hops behind are served all the same, unless they are so slow that they report progress.
+/// Such a transfer would hold this vendor's memory and uplink for a copy that will not be committed.
 async fn relay(
     mut answers: crate::environment::HopReports,
     next: VendorId,
@@ -62,6 +63,9 @@ async fn relay(
             received_bytes,
         } = report
         {
+            if reports.is_abandoned() {
+                return;
+            }
             reports.progress(vendor, received_bytes);
             continue;
         }

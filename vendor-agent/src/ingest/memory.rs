@@ -2,6 +2,7 @@
 
 use prometheus::IntGauge;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, TryAcquireError};
 use ullage_model::wire::chunk::ChunkRefusal;
@@ -20,6 +21,8 @@ pub(crate) struct Intake {
     total: u32,
     waiters: Arc<Semaphore>,
     gauge: IntGauge,
+    /// Bytes that have arrived for all chunks together.
+    arrived: AtomicU64,
 }
 
 /// Memory taken for a chunk in flight; given back when dropped.
@@ -52,7 +55,13 @@ impl Intake {
             total,
             waiters: Arc::new(Semaphore::new(QUEUE)),
             gauge,
+            arrived: AtomicU64::new(0),
         }
+    }
+
+    /// Counts bytes that have arrived, and returns the total of all chunks so far.
+    pub(super) fn count_arrived(&self, bytes: u64) -> u64 {
+        self.arrived.fetch_add(bytes, Ordering::Relaxed) + bytes
     }
 
     /// Bytes taken now.

@@ -1,4 +1,7 @@
-//! Taking a chunk's bytes in: digest, length, time. What is done with them comes later.
+//! Taking a chunk's bytes in: digest, length, progress. What is done with them comes later.
+//!
+//! A chunk may take any time. It is cut when its sender is silent, when its lease closes, or when all chunks together arrive
+//! so slowly that they only hold memory. The rate of one chunk says nothing, because it shares the line with the others.
 
 use super::Admitted;
 use super::forward::Next;
@@ -19,10 +22,10 @@ const TICK: Duration = Duration::from_secs(1);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// Ticks without a byte after which the sender counts as gone.
 const IDLE_TICKS: u32 = 30;
-/// How long a chunk may take beside what the slowest rate allows …
-const GRACE: Duration = Duration::from_secs(30);
-/// … which is this many bytes a second: slower senders would hold memory that others wait for.
-const BYTES_PER_SECOND_MIN: u64 = 16 * 1024;
+/// The time over which the minimum rate is checked.
+const RATE_WINDOW: Duration = Duration::from_secs(90);
+/// The minimum rate of all chunks together, in bytes per second. It is below that of gateways, which give up first.
+const BYTES_PER_SECOND_MIN: u64 = 4 * 1024;
 
 /// A chunk that is here in full and is what its sender digested.
 pub(super) struct Received {
@@ -40,11 +43,7 @@ pub(super) async fn receive(
     next: Option<Next>,
     reports: &Reports,
 ) -> Result<Received, ChunkRefusal> {
-    let allowed = time_allowed(units::stored_bytes(admitted.header.plaintext_bytes));
-    let taking = take(agent, admitted, parts, next.as_ref(), reports);
-    let result = tokio::time::timeout(allowed, taking)
-        .await
-        .unwrap_or(Err(ChunkRefusal::Cut));
+    let result = take(agent, admitted, parts, next.as_ref(), reports).await;
     if let (Err(_), Some(next)) = (&result, &next) {
         // The next hop must not wait for the rest; it may have gone already.
         let _ = next.send(Err(ChunkRefusal::Cut));
@@ -52,9 +51,25 @@ pub(super) async fn receive(
     result
 }
 
-/// How long a chunk of so many stored bytes may take to come.
-fn time_allowed(bytes: u64) -> Duration {
-    GRACE + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN)
+/// The current window of the minimum rate.
+struct RateWindow {
+    began: Instant,
+    /// The vendor's total of arrived bytes at that time.
+    arrived: u64,
+}
+
+impl RateWindow {
+    /// Checks the rate if the window is over, given the vendor's total of `arrived` bytes, and starts the next window.
+    fn check(&mut self, now: Instant, arrived: u64) -> Result<(), ChunkRefusal> {
+        if now < self.began + RATE_WINDOW {
+            return Ok(());
+        }
+        if arrived - self.arrived < RATE_WINDOW.as_secs() * BYTES_PER_SECOND_MIN {
+            return Err(ChunkRefusal::Cut);
+        }
+        *self = Self { began: now, arrived };
+        Ok(())
+    }
 }
 
 async fn take(
@@ -69,6 +84,10 @@ async fn take(
     let mut received = Vec::new();
     let mut length = 0u64;
     let mut reported_at = Instant::now();
+    let mut window = RateWindow {
+        began: reported_at,
+        arrived: agent.intake.count_arrived(0),
+    };
     loop {
         let part = next_part(agent, admitted, &mut parts).await?;
         if let Some(next) = next {
@@ -81,11 +100,13 @@ async fn take(
                 if length > expected {
                     return Err(ChunkRefusal::Damaged);
                 }
+                let now = Instant::now();
+                window.check(now, agent.intake.count_arrived(bytes.len() as u64))?;
                 hasher.update(&bytes);
                 if !bytes.is_empty() {
                     received.push(bytes);
-                    if reported_at.elapsed() >= PROGRESS_INTERVAL {
-                        reported_at = Instant::now();
+                    if now >= reported_at + PROGRESS_INTERVAL {
+                        reported_at = now;
                         reports.progress(admitted.me, length);
                     }
                 }
@@ -121,17 +142,4 @@ async fn next_part(
         }
     }
     Err(ChunkRefusal::Cut)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use ullage_model::limits::CHUNK_BYTES_MAX;
-
-    #[test]
-    fn a_chunk_may_take_minutes_and_not_hours() {
-        assert!(time_allowed(1) >= GRACE);
-        let longest = time_allowed(units::stored_bytes(CHUNK_BYTES_MAX));
-        assert!((Duration::from_secs(600)..Duration::from_secs(1200)).contains(&longest));
-    }
 }

@@ -32,6 +32,11 @@ impl Reports {
         let _ = self.sender.send(report).await;
     }
 
+    /// Whether the caller has given the chunk up.
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.sender.is_closed()
+    }
+
     /// Reports progress without waiting. Half of the queue stays free for outcomes.
     pub(super) fn progress(&self, vendor: VendorId, received_bytes: u64) {
         if self.with_progress && self.sender.capacity() > self.sender.max_capacity() / 2 {

@@ -1,8 +1,10 @@
 //! Room for one copy, from being taken to being settled or given back.
 
-use super::{Rooms, find};
+use super::{Now, Rooms, find};
+use crate::limits::GRANT_MARGIN_MS;
 use std::sync::Arc;
 use std::time::Duration;
+use ullage_model::fat::rows::ClassRow;
 use ullage_model::ids::{LeaseId, VendorId};
 use ullage_model::wire::chunk::Grant;
 
@@ -37,6 +39,24 @@ pub(super) enum Stage {
 }
 
 impl Placement {
+    /// Moves the copy to a newer lease at the same vendor if it has waited so long that its grant is about to expire. Without
+    /// such a lease the old grant is tried; if the vendor refuses it, the copy goes elsewhere.
+    pub fn refresh(&mut self, class: &ClassRow, now: Now) {
+        let is_expiring = {
+            let mut classes = self.rooms.lock();
+            if let Some(held) = classes.get_mut(&self.class) {
+                // A class with queued copies is not idle, so its leases get successors.
+                held.used_at = now.local;
+            }
+            let lease = find(&mut classes, &self.class, self.lease);
+            lease.is_none_or(|lease| now.cluster.plus(GRANT_MARGIN_MS) >= lease.grant_deadline)
+        };
+        if is_expiring && let Some(mut fresh) = self.rooms.take(class, self.vendor, self.room, now) {
+            fresh.score = self.score;
+            *self = fresh;
+        }
+    }
+
     /// The grant leaves this process now.
     pub fn sent(&mut self, now: Duration) {
         self.stage = Stage::Sent;

@@ -5,8 +5,9 @@ use crate::cluster::rooms::Placement;
 use crate::cluster::session::View;
 use crate::data::engine::Engine;
 use crate::data::put::plan::Plan;
+use crate::data::put::readiness::Readiness;
 use crate::error::Error;
-use crate::limits::{FAN_OUT_BYTES, ROOM_WAIT};
+use crate::limits::ROOM_WAIT;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use ullage_model::fat::fits::{self, Space};
@@ -27,8 +28,6 @@ pub struct Placed {
     pub chunk: ChunkId,
     /// Its copies to be, best vendor first.
     pub placements: Vec<Placement>,
-    /// Sent to each vendor by the gateway itself, not along a chain.
-    pub fan_out: bool,
     /// The vendors that came into question.
     pub ranking: Ranking,
 }
@@ -67,14 +66,9 @@ pub async fn take_room(engine: &Engine, plan: &Plan, plaintext_bytes: u64) -> Re
         };
         // A lease may have been returned just now: then there is another one.
         if let Some(chunk) = plan.rooms.name_chunk(&plan.class.name, lease) {
-            let vendors: Vec<VendorId> = placements.iter().map(|placement| placement.vendor).collect();
-            let now = engine.context.clock.monotonic();
-            let fan_out =
-                plaintext_bytes <= FAN_OUT_BYTES || engine.context.paths.has_relay_trouble(&vendors, now);
             return Ok(Placed {
                 chunk,
                 placements,
-                fan_out,
                 ranking,
             });
         }
@@ -175,7 +169,8 @@ fn take(engine: &Engine, plan: &Plan, room: u64, wanted: Wanted<'_>) -> Option<(
         .collect();
     let ranking = engine.context.paths.rank(&states, Way::Write, now.local);
     let random = |_: VendorId| engine.context.random.number();
-    let mut order = order(&ranking, &with_room, random);
+    let readiness = Readiness::of(&engine.context.flows, &ranking, room);
+    let mut order = order(&ranking, &with_room, &readiness, random);
     if plan.rooms.reserved().is_some() {
         most_urgent_first(&plan.class, &view, &mut order, &with_room);
     }
@@ -220,11 +215,12 @@ struct Candidate {
     away: bool,
 }
 
-/// Vendors in the order in which they are to be tried: a random one by weight (score, and room left) among
+/// Vendors in the order in which they are to be tried: a random one by weight (score, room left and readiness) among
 /// those chosen, so that equals share the load; then discarded ones that may be better than nothing.
 fn order(
     ranking: &Ranking,
     with_room: &[(VendorId, u64)],
+    readiness: &Readiness,
     mut random: impl FnMut(VendorId) -> u64,
 ) -> Vec<Candidate> {
     let most = with_room
@@ -240,6 +236,7 @@ fn order(
             .find(|(with, _)| *with == vendor)
             .map_or(0, |(_, unused)| *unused);
         let weight = (f64::from(score) / 1000.0).powi(2) * (0.1 + 0.9 * ratio(unused, most));
+        let weight = weight * readiness.weight(vendor);
         // Efraimidis and Spirakis: sorting by u^(1/w) draws without replacement by weight w.
         let drawn = ratio(random(vendor), u64::MAX);
         keyed.push((
@@ -396,6 +393,8 @@ mod tests {
             },
             format_level: 0,
             by_rules: ByRules::default(),
+            traffic: BTreeMap::new(),
+            trust: ullage_model::wire::trust::TrustRules::default(),
         }
     }
 
@@ -499,7 +498,7 @@ mod tests {
             away,
         };
         assert_eq!(
-            order(&ranking, &with_room, |_| 1),
+            order(&ranking, &with_room, &super::Readiness::default(), |_| 1),
             [candidate(1, 900, false), candidate(2, 500, true)]
         );
     }

@@ -1,21 +1,44 @@
-//! One way out for a chunk: to one vendor, or along a chain of them. What is heard of it, and whether it stands still.
+//! One transfer of a chunk, to one vendor or along a chain of them, and the rule for when it has stalled.
+//!
+//! A leg first waits until flow control admits it to the link of its first vendor. After that it may take any time as
+//! long as it makes progress. It is overdue when the vendor's link as a whole is silent or below the minimum rate, or
+//! when this one transfer stands still on a link that is otherwise moving.
+//!
+//! Vendors of older releases send no progress reports, and neither does any vendor in the first second. Until the first
+//! report, the only sign of life is that the connection accepts more bytes. That ends megabytes before the vendor has
+//! them all, so the timeout then also covers the time that the chunk needs at the link's rate.
 
 use crate::cluster::agent_client::ReportStream;
+use crate::cluster::flow::{Load, Permit, RATE_MIN};
 use crate::cluster::paths::Way;
 use crate::cluster::session::GatewayContext;
 use crate::crypt::STORED_FRAME;
 use crate::data::chunker::SealedChunk;
-use crate::limits::{CHUNK_WAIT, PART_FRAMES, VENDOR_BYTES_PER_S_MIN};
+use crate::limits::{NEAR_ROUND_TRIP, PART_FRAMES};
 use futures::stream::{self, AbortHandle, BoxStream};
 use futures::{FutureExt as _, StreamExt as _};
+use prometheus::IntGauge;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use ullage_model::ids::{Digest, VendorId};
+use ullage_model::limits::CHUNK_BYTES_DEFAULT;
 use ullage_model::wire::chunk::{ChunkHeader, ChunkPart, ChunkRefusal, HopReport};
+
+/// Bytes that the connection accepts this soon only fill local buffers, which a frozen vendor does not prevent.
+const BUFFERS_FILL_WITHIN: Duration = Duration::from_millis(500);
+/// A transfer may be silent for this many times as long as its bytes need at the link's rate, up to the given time.
+const TRANSFER_ALLOWANCE: (u32, Duration) = (3, Duration::from_secs(60));
+/// The silence limit of a distant vendor grows by this many round trips, up to the given time: on a congested line TCP
+/// needs seconds to recover from a loss.
+const DISTANCE_ALLOWANCE: (u32, Duration) = (30, Duration::from_secs(6));
+/// A link of a chain is slow if its receiver lags behind its sender by this long, and by as long as the sender took.
+const LAG_MIN: Duration = Duration::from_secs(2);
 
 /// What is heard of a leg, by its number.
 pub(super) enum Event {
+    /// The link has capacity for a leg that was queued.
+    Admitted(usize, Permit),
     /// A hop reported.
     Report(usize, HopReport),
     /// The first hop refused the chunk before it took it.
@@ -24,86 +47,246 @@ pub(super) enum Event {
     Ended(usize),
 }
 
+/// The events of one leg.
+pub(super) type Events = BoxStream<'static, Event>;
+
 /// What became of a hop's copy.
 enum Fate {
     Waiting,
-    Stored,
+    /// Its receipt arrived at this time.
+    Stored(Duration),
     /// It did not store, for a reason of its own.
     Failed,
     /// It did not get what was sent, or what it said did not come back.
     Lost(String),
 }
 
+struct Hop {
+    vendor: VendorId,
+    fate: Fate,
+    received_bytes: u64,
+    /// When it last reported that it had received only a part of the chunk.
+    receiving_at: Option<Duration>,
+}
+
 /// A leg on its way. Dropping it gives the transfer up.
 pub(super) struct Leg {
     pub(super) number: usize,
-    /// Its hops in their order.
-    hops: Vec<(VendorId, Fate)>,
+    context: Arc<GatewayContext>,
+    first: VendorId,
+    hops: Vec<Hop>,
+    bytes: u64,
     named: bool,
-    /// When something moved last, by the gateway's clock in µs: a part was taken, or a hop reported.
-    moved: Arc<AtomicU64>,
-    patience: Duration,
-    until: Duration,
-    abort: AbortHandle,
+    /// When it left the queue.
+    sent_at: Option<Duration>,
+    /// Held until the first hop has an outcome.
+    permit: Option<Permit>,
+    /// The moment up to which the hops' reports have kept up with the minimum rate.
+    moved_at: Duration,
+    /// When the connection last accepted bytes after its buffers were full, in µs; 0 if it has not.
+    accepted_at: Arc<AtomicU64>,
+    silence_limit: Duration,
+    is_distant: bool,
+    abort: Option<AbortHandle>,
 }
 
 impl Drop for Leg {
     fn drop(&mut self) {
-        self.abort.abort();
+        if let Some(abort) = &self.abort {
+            abort.abort();
+        }
     }
 }
 
 impl Leg {
-    /// Sends `chunk` to the first vendor of the header's route.
-    pub(super) fn start(
+    /// A leg that will carry `bytes` along `route`; `None` if the route is empty.
+    pub(super) fn new(
         context: &Arc<GatewayContext>,
         number: usize,
+        route: &[VendorId],
+        bytes: u64,
+    ) -> Option<Self> {
+        let first = *route.first()?;
+        let paths = &context.paths;
+        let round_trip = paths.lowest_round_trip(first).filter(|it| *it > NEAR_ROUND_TRIP);
+        let (round_trips, most) = DISTANCE_ALLOWANCE;
+        let for_distance = (round_trip.unwrap_or_default() * round_trips).min(most);
+        // The longest of them, because the reports of a hop pass those before it.
+        let silence_limit = route
+            .iter()
+            .map(|vendor| paths.patience(*vendor, Way::Write))
+            .max()?;
+        let hop = |vendor: &VendorId| Hop {
+            vendor: *vendor,
+            fate: Fate::Waiting,
+            received_bytes: 0,
+            receiving_at: None,
+        };
+        Some(Self {
+            number,
+            context: Arc::clone(context),
+            first,
+            hops: route.iter().map(hop).collect(),
+            bytes,
+            named: false,
+            sent_at: None,
+            permit: None,
+            moved_at: Duration::ZERO,
+            accepted_at: Arc::default(),
+            silence_limit: silence_limit + for_distance,
+            is_distant: round_trip.is_some(),
+            abort: None,
+        })
+    }
+
+    /// Takes capacity on the first vendor's link, if there is any.
+    pub(super) fn try_admit(&self) -> Option<Permit> {
+        self.context.flows.try_admit(self.first, Way::Write, self.bytes)
+    }
+
+    /// Waits for capacity. That needs no timeout of its own: the legs ahead either progress or become overdue, and a leg
+    /// that is admitted to a stalled link is overdue at once.
+    pub(super) fn enqueue(&mut self) -> Events {
+        let (context, number, first, bytes) =
+            (Arc::clone(&self.context), self.number, self.first, self.bytes);
+        let queued = Queued::new(&context.metrics.transfers_queued);
+        let admitted = async move {
+            let _queued = queued;
+            Event::Admitted(number, context.flows.admit(first, Way::Write, bytes).await)
+        };
+        self.abortable(stream::once(admitted).boxed())
+    }
+
+    /// Sends `chunk` to the first vendor.
+    pub(super) fn send(
+        &mut self,
+        permit: Permit,
         header: ChunkHeader,
         chunk: &SealedChunk,
         digest: Digest,
-    ) -> Option<(Self, BoxStream<'static, Event>)> {
-        let route: Vec<VendorId> = header.route.iter().map(|hop| hop.vendor).collect();
-        let first = *route.first()?;
-        let now = context.clock.monotonic();
-        let moved = Arc::new(AtomicU64::new(micros(now)));
-        let parts = parts(context, chunk, digest, &moved);
-        let answer = context.agents.put_chunk(first, header, parts);
-        let heard = answer.map(move |answer| events(number, answer)).flatten_stream();
-        let (heard, abort) = stream::abortable(heard);
-        let patience = |vendor: &VendorId| context.paths.patience(*vendor, Way::Write);
-        let seconds = chunk.stored.len() as u64 / VENDOR_BYTES_PER_S_MIN;
-        let leg = Self {
-            number,
-            // The most patient of them: word of a hop passes those before it.
-            patience: route.iter().map(patience).max().unwrap_or(CHUNK_WAIT),
-            until: now + CHUNK_WAIT + Duration::from_secs(seconds),
-            hops: route.into_iter().map(|vendor| (vendor, Fate::Waiting)).collect(),
-            named: false,
-            moved,
-            abort,
+    ) -> Events {
+        let (now, number) = (self.now(), self.number);
+        (self.sent_at, self.moved_at, self.permit) = (Some(now), now, Some(permit));
+        let parts = parts(&self.context, chunk, digest, &self.accepted_at);
+        let answer = self.context.agents.put_chunk(self.first, header, parts);
+        self.abortable(
+            answer
+                .map(move |answer| events(number, answer))
+                .flatten_stream()
+                .boxed(),
+        )
+    }
+
+    fn abortable(&mut self, events: Events) -> Events {
+        let (events, abort) = stream::abortable(events);
+        self.abort = Some(abort);
+        events.boxed()
+    }
+
+    /// Whether it still waits for capacity.
+    pub(super) fn is_queued(&self) -> bool {
+        self.sent_at.is_none()
+    }
+
+    /// How long its bytes alone would take at the measured rate of the first vendor's link.
+    pub(super) fn measured_transfer_time(&self) -> Option<Duration> {
+        let load = self.context.flows.load(self.first, Way::Write);
+        load.rate.map(|_| load.time_for(self.bytes))
+    }
+
+    /// When `vendor` was last seen to be in the middle of receiving the chunk.
+    pub(super) fn receiving_at(&self, vendor: VendorId) -> Option<Duration> {
+        let hop = self.hops.iter().find(|hop| hop.vendor == vendor)?;
+        hop.receiving_at
+            .or(self.accepted_at().filter(|_| vendor == self.first))
+    }
+
+    fn accepted_at(&self) -> Option<Duration> {
+        let micros = self.accepted_at.load(Ordering::Relaxed);
+        (micros > 0).then(|| Duration::from_micros(micros))
+    }
+
+    /// Records a progress report. Only new bytes within the chunk's length count, so false reports cannot keep the leg
+    /// alive for longer than true ones could.
+    pub(super) fn progressed(&mut self, vendor: VendorId, received_bytes: u64) {
+        let now = self.now();
+        let is_receiver = |hop: &Hop| hop.vendor == vendor && matches!(hop.fate, Fate::Waiting);
+        let Some(at) = self.hops.iter().position(is_receiver) else {
+            return;
         };
-        Some((leg, heard.boxed()))
+        let hop = &mut self.hops[at];
+        let more = received_bytes.min(self.bytes).saturating_sub(hop.received_bytes);
+        if more == 0 {
+            return;
+        }
+        hop.received_bytes += more;
+        if hop.received_bytes < self.bytes {
+            hop.receiving_at = Some(now);
+        }
+        self.moved_at = now.min(self.moved_at + Duration::from_secs(more) / RATE_MIN);
+        if at > 0 {
+            self.check_lag(at, now);
+        } else if let Some(permit) = &mut self.permit {
+            permit.progressed(more);
+        }
     }
 
-    /// Something was heard.
-    pub(super) fn heard(&self, now: Duration) {
-        self.moved.store(micros(now), Ordering::Relaxed);
+    /// Takes both ends of a link out of chains if the hop at `at` is still receiving long after its sender has stored.
+    fn check_lag(&self, at: usize, now: Duration) {
+        let (from, to) = (&self.hops[at - 1], &self.hops[at]);
+        let (Fate::Stored(stored_at), Some(sent_at)) = (&from.fate, self.sent_at) else {
+            return;
+        };
+        if now.saturating_sub(*stored_at) > stored_at.saturating_sub(sent_at).max(LAG_MIN) {
+            tracing::debug!(from = %from.vendor, to = %to.vendor, "a link of a chain is slow");
+            self.context.paths.relay_was_slow(from.vendor, now);
+            self.context.paths.relay_was_slow(to.vendor, now);
+        }
     }
 
-    /// When it is given up, unless something moves before.
-    pub(super) fn due(&self) -> Duration {
-        let moved = Duration::from_micros(self.moved.load(Ordering::Relaxed));
-        (moved + self.patience).min(self.until)
+    /// When it is given up unless it makes progress before; `None` while it is queued.
+    pub(super) fn due(&self, now: Duration) -> Option<Duration> {
+        self.sent_at?;
+        let Some(permit) = &self.permit else {
+            return Some(self.moved_at + self.silence_limit);
+        };
+        let load = permit.load();
+        let timeout = self.silence_limit.max(self.transfer_allowance(&load));
+        let link_moved_at = now.saturating_sub(load.stalled_for);
+        let has_reported = permit.remaining() < self.bytes;
+        Some(if has_reported {
+            (self.moved_at + timeout).min(link_moved_at + self.silence_limit)
+        } else {
+            self.accepted_at().unwrap_or(self.moved_at.min(link_moved_at)) + timeout
+        })
+    }
+
+    fn transfer_allowance(&self, load: &Load) -> Duration {
+        if load.rate.is_none() && !self.is_distant {
+            return Duration::ZERO;
+        }
+        // A small chunk can wait in the socket behind a large one.
+        let bytes = self.bytes.max(load.in_flight.min(CHUNK_BYTES_DEFAULT));
+        let (times, most) = TRANSFER_ALLOWANCE;
+        (load.time_for(bytes) * times).min(most)
+    }
+
+    /// How long the leg may be silent on a fast link.
+    pub(super) fn silence_limit(&self) -> Duration {
+        self.silence_limit
     }
 
     /// Whether `vendor` gets the chunk from another hop, not from the gateway itself.
     pub(super) fn is_relayed(&self, vendor: VendorId) -> bool {
-        self.hops.first().is_some_and(|(first, _)| *first != vendor)
+        self.first != vendor
     }
 
     /// A hop has stored its copy.
     pub(super) fn stored(&mut self, vendor: VendorId) {
-        self.set(vendor, Fate::Stored);
+        if let Some(permit) = self.permit.as_mut().filter(|_| vendor == self.first) {
+            permit.progressed(self.bytes);
+        }
+        self.set(vendor, Fate::Stored(self.now()));
     }
 
     /// A hop has not stored its copy, for a reason of its own.
@@ -122,25 +305,49 @@ impl Leg {
         let at = self
             .hops
             .iter()
-            .position(|(_, fate)| !matches!(fate, Fate::Stored))?;
-        let (from, _) = self.hops.get(at.checked_sub(1)?)?;
-        match &self.hops[at] {
-            (to, Fate::Lost(why)) if !self.named => {
+            .position(|hop| !matches!(hop.fate, Fate::Stored(_)))?;
+        let from = self.hops.get(at.checked_sub(1)?)?.vendor;
+        match &self.hops[at].fate {
+            Fate::Lost(why) if !self.named => {
                 self.named = true;
-                Some((*from, *to, why.clone()))
+                Some((from, self.hops[at].vendor, why.clone()))
             }
             _ => None,
         }
     }
 
     fn set(&mut self, vendor: VendorId, fate: Fate) {
-        if let Some((_, known)) = self.hops.iter_mut().find(|(hop, _)| *hop == vendor) {
-            *known = fate;
+        self.moved_at = self.now();
+        if vendor == self.first {
+            self.permit = None;
         }
+        if let Some(hop) = self.hops.iter_mut().find(|hop| hop.vendor == vendor) {
+            hop.fate = fate;
+        }
+    }
+
+    fn now(&self) -> Duration {
+        self.context.clock.monotonic()
     }
 }
 
-fn events(leg: usize, answer: Result<ReportStream, ChunkRefusal>) -> BoxStream<'static, Event> {
+/// Counts a leg that waits for capacity.
+struct Queued(IntGauge);
+
+impl Queued {
+    fn new(gauge: &IntGauge) -> Self {
+        gauge.inc();
+        Self(gauge.clone())
+    }
+}
+
+impl Drop for Queued {
+    fn drop(&mut self) {
+        self.0.dec();
+    }
+}
+
+fn events(leg: usize, answer: Result<ReportStream, ChunkRefusal>) -> Events {
     match answer {
         Ok(reports) => {
             let end = stream::once(async move { Event::Ended(leg) });
@@ -153,23 +360,27 @@ fn events(leg: usize, answer: Result<ReportStream, ChunkRefusal>) -> BoxStream<'
     }
 }
 
-/// The stored bytes in messages of whole frames, then their digest. Each that is taken moves the leg.
+/// The stored bytes in messages of whole frames, then their digest.
 fn parts(
     context: &Arc<GatewayContext>,
     chunk: &SealedChunk,
     digest: Digest,
-    moved: &Arc<AtomicU64>,
+    accepted_at: &Arc<AtomicU64>,
 ) -> BoxStream<'static, Result<ChunkPart, ChunkRefusal>> {
     let step = PART_FRAMES * STORED_FRAME;
     let stored = chunk.stored.clone();
     let count = stored.len().div_ceil(step);
-    let (context, moved) = (Arc::clone(context), Arc::clone(moved));
+    let (context, accepted_at) = (Arc::clone(context), Arc::clone(accepted_at));
+    let buffers_full_at = context.clock.monotonic() + BUFFERS_FILL_WITHIN;
     let data = (0..count).map(move |at| {
         let end = stored.len().min((at + 1) * step);
         ChunkPart::Data(stored.slice(at * step..end))
     });
     let taken = data.chain([ChunkPart::End(digest)]).map(move |part| {
-        moved.store(micros(context.clock.monotonic()), Ordering::Relaxed);
+        let now = context.clock.monotonic();
+        if now > buffers_full_at {
+            accepted_at.store(micros(now), Ordering::Relaxed);
+        }
         if let ChunkPart::Data(bytes) = &part {
             context.metrics.uplink_bytes.inc_by(bytes.len() as u64);
         }

@@ -6,10 +6,13 @@
 //! for [`abandon`].
 
 pub mod abandon;
+mod chain;
 pub mod choose;
 pub mod finalize;
+mod grace;
 mod leg;
 pub mod plan;
+mod readiness;
 pub mod send;
 pub mod validate;
 mod weigh;
@@ -313,7 +316,7 @@ impl<'a> Long<'a> {
                 return Ok(Memory::Own);
             }
             if self.in_flight.len() < CHUNKS_IN_FLIGHT
-                && let Some(borrowed) = self.engine.upload_memory.try_reserve(plan.class.chunk_bytes)
+                && let Some(borrowed) = self.borrow(plan.class.chunk_bytes)
             {
                 return Ok(Memory::Borrowed(Arc::new(borrowed)));
             }
@@ -321,6 +324,16 @@ impl<'a> Long<'a> {
                 self.arrived(arrived)?;
             }
             self.commit_what_is_due(plan).await?;
+        }
+    }
+
+    /// Memory for one more chunk in flight. While chunks queue for slow vendors it would be held for long, so half of the
+    /// budget then stays free for new uploads.
+    fn borrow(&self, bytes: u64) -> Option<Reservation> {
+        if self.engine.context.metrics.transfers_queued.get() > 0 {
+            self.engine.upload_memory.try_borrow(bytes)
+        } else {
+            self.engine.upload_memory.try_reserve(bytes)
         }
     }
 

@@ -1,27 +1,31 @@
 //! Third step: a chunk goes out to its vendors, along a chain or directly, and every copy that does not get its
 //! receipt goes to the next best vendor, within bounds. A copy that was lost between two vendors is first sent again,
-//! directly, under its own name: a vendor that has it already answers the same.
+//! directly, under its own name: a vendor that has it already answers the same. After the write quorum, slow
+//! copies are waited for only during a grace period (`grace.rs`).
 
+use crate::cluster::flow::Permit;
 use crate::cluster::paths::{Fault, Ranking, Transfer, Way};
 use crate::cluster::rooms::Placement;
 use crate::data::chunker::SealedChunk;
 use crate::data::engine::Engine;
+use crate::data::put::chain;
 use crate::data::put::choose::{Placed, Wanted, place, take_room};
-use crate::data::put::leg::{Event, Leg};
+use crate::data::put::grace::{Grace, is_quorum};
+use crate::data::put::leg::{Event, Events, Leg};
 use crate::data::put::plan::Plan;
 use crate::data::put::validate::{ReceiptFault, SentCopy, Validated, ValidatedCopy, validate};
 use crate::data::put::weigh::Weighing;
 use crate::error::Error;
 use crate::limits::{CHUNK_RESTARTS, RESENDS_PER_CHUNK, RESTART_PAUSE};
 use futures::StreamExt as _;
-use futures::stream::{BoxStream, SelectAll};
+use futures::stream::SelectAll;
 use std::time::Duration;
 use ullage_model::fat::rows::{ChunkNote, Selection, VendorState};
 use ullage_model::ids::{ChunkId, CopyId, Digest, VendorId};
 use ullage_model::rejection::{Rejection, ReservationProblem};
 use ullage_model::wire::chunk::{ChunkHeader, ChunkRefusal, Hop, HopReport, SignedReceipts};
 
-/// Stores all copies of `chunk`.
+/// Stores the copies of `chunk`: all of them, or at least its write quorum if vendors are offline or slow.
 ///
 /// # Errors
 /// When the class has no room, or vendors failed more often than is tried.
@@ -70,11 +74,15 @@ struct Sending<'a> {
     tried: Vec<VendorId>,
     legs: Vec<Leg>,
     legs_started: usize,
-    events: SelectAll<BoxStream<'static, Event>>,
+    events: SelectAll<Events>,
     resends: usize,
     /// Vendors that are there, but were too busy or had no room for it.
     refused: Vec<VendorId>,
-    /// Copies that the chunk is to have: fewer than the class wants while vendors are away.
+    /// Vendors whose copies were abandoned after the grace period.
+    slow: Vec<VendorId>,
+    /// Set once the write quorum is stored while other copies are missing.
+    grace: Option<Grace>,
+    /// Copies that the chunk is to have: fewer than the class wants while vendors are offline or slow.
     copies: usize,
     /// The vendors that came into question first.
     ranking: Ranking,
@@ -84,6 +92,7 @@ struct Sending<'a> {
 /// A copy that has no receipt yet.
 struct Waiting {
     placement: Placement,
+    /// When it was queued, and later when it was sent.
     since: Duration,
     leg: usize,
     /// Another hop passes it on.
@@ -107,6 +116,8 @@ impl<'a> Sending<'a> {
             events: SelectAll::new(),
             resends: 0,
             refused: Vec::new(),
+            slow: Vec::new(),
+            grace: None,
             copies: plan.class.copies as usize,
             ranking: Ranking::default(),
             last_fault: String::new(),
@@ -116,27 +127,27 @@ impl<'a> Sending<'a> {
     async fn run(&mut self, probed: Placed, direct: bool) -> Result<Validated, Error> {
         self.copies = probed.placements.len();
         self.ranking = probed.ranking;
-        if probed.fan_out || direct {
-            for placement in probed.placements {
-                self.start_leg(vec![placement]);
-            }
+        let routes = if direct {
+            chain::direct(probed.placements)
         } else {
-            self.start_leg(probed.placements);
+            let (view, bytes) = (self.plan.session.view(), self.chunk.plaintext_bytes);
+            chain::routes(&self.engine.context, &view, probed.placements, bytes).await
+        };
+        let began = self.now();
+        for route in routes {
+            self.start_leg(route);
         }
         while self.done.len() < self.copies {
-            let due = self.legs.iter().map(Leg::due).min();
-            let event = match due {
-                Some(due) => {
-                    let left = due.saturating_sub(self.now());
-                    tokio::time::timeout(left, self.events.next()).await
-                }
-                None => Ok(None),
+            let event = match self.next_timeout() {
+                Some(left) => tokio::time::timeout(left, self.events.next()).await,
+                None => Ok(self.events.next().await),
             };
             match event {
                 Ok(Some(event)) => self.take(event),
                 Ok(None) => self.fail_all_waiting("its reports ended"),
                 Err(_) => self.fail_overdue(),
             }
+            self.abandon_slow_copies(began);
             self.legs
                 .retain(|leg| self.waiting.iter().any(|it| it.leg == leg.number));
             self.replace_missing().await?;
@@ -153,6 +164,51 @@ impl<'a> Sending<'a> {
             .ok_or_else(|| Error::NotStored("too few copies".to_owned()))
     }
 
+    /// The time until a leg is overdue or a grace period ends.
+    fn next_timeout(&self) -> Option<Duration> {
+        let now = self.now();
+        let due = self.legs.iter().filter_map(|leg| leg.due(now));
+        let grace_ends = self
+            .waiting
+            .iter()
+            .filter_map(|it| Some(self.grace?.end(it.since)));
+        let next = due.chain(grace_ends.filter(|end| *end > now)).min()?;
+        Some(next.saturating_sub(now))
+    }
+
+    /// Starts the grace period at the write quorum, and gives up the copies that are too slow for it. Their vendors have done
+    /// nothing wrong. What they have received is deleted when the lease closes.
+    fn abandon_slow_copies(&mut self, began: Duration) {
+        if self.waiting.is_empty() || self.done.len() < self.plan.class.least as usize {
+            return;
+        }
+        let now = self.now();
+        let stored: Vec<VendorId> = self.done.iter().map(ValidatedCopy::vendor).collect();
+        // Checked every time: with more copies, the class may ask for more zones.
+        if !is_quorum(&self.plan.class, &self.plan.session.view(), &stored) {
+            return;
+        }
+        let grace = *self.grace.get_or_insert_with(|| Grace::new(began, now));
+        let (context, legs) = (&self.engine.context, &self.legs);
+        self.waiting.retain(|it| {
+            let vendor = it.placement.vendor;
+            let leg = legs.iter().find(|leg| leg.number == it.leg);
+            let Some(leg) = leg.filter(|leg| grace.abandons(leg, vendor, it.since, now)) else {
+                return true;
+            };
+            if !leg.is_queued() && !it.relayed {
+                context
+                    .paths
+                    .outwaited(vendor, Way::Write, now, now.saturating_sub(it.since));
+            }
+            tracing::debug!(%vendor, chunk = %self.id, "leaving a slow copy to repair");
+            context.metrics.copies_abandoned.inc();
+            self.slow.push(vendor);
+            self.copies -= 1;
+            false
+        });
+    }
+
     /// How its vendors were selected, for the chunk's row.
     fn selection(&self) -> Selection {
         let view = self.plan.session.view();
@@ -161,33 +217,22 @@ impl<'a> Sending<'a> {
             ranking: &self.ranking,
             stored: &stored,
             tried: &self.tried,
+            slow: &self.slow,
         };
         what.selection(&self.plan.class, &view, &self.engine.context.paths)
     }
 
+    /// Sends the chunk along `placements`, as soon as the first vendor's link has capacity.
     fn start_leg(&mut self, placements: Vec<Placement>) {
         let number = self.legs_started;
         self.legs_started += 1;
-        let hop = |placement: &Placement| Hop {
-            vendor: placement.vendor,
-            lease: placement.lease,
-            grant: placement.grant.clone(),
-        };
-        let header = ChunkHeader {
-            owner: self.plan.session.id,
-            chunk: self.id,
-            route: placements.iter().map(hop).collect(),
-            pieces: self.plan.class.pieces,
-            plaintext_bytes: self.chunk.plaintext_bytes,
-            request_id: self.plan.request_id,
-        };
-        let context = &self.engine.context;
-        let Some((leg, events)) = Leg::start(context, number, header, self.chunk, self.digest) else {
+        let route: Vec<VendorId> = placements.iter().map(|it| it.vendor).collect();
+        let bytes = self.chunk.stored.len() as u64;
+        let Some(mut leg) = Leg::new(&self.engine.context, number, &route, bytes) else {
             return;
         };
         let now = self.now();
-        for mut placement in placements {
-            placement.sent(now);
+        for placement in placements {
             if !self.tried.contains(&placement.vendor) {
                 self.tried.push(placement.vendor);
             }
@@ -199,25 +244,71 @@ impl<'a> Sending<'a> {
                 leg: number,
             });
         }
-        self.legs.push(leg);
-        self.events.push(events);
+        if let Some(permit) = leg.try_admit() {
+            self.legs.push(leg);
+            self.send_leg(number, permit);
+        } else {
+            self.events.push(leg.enqueue());
+            self.legs.push(leg);
+        }
+    }
+
+    /// Replaces grants that have come close to their deadline while their leg was queued.
+    fn refresh_grants(&mut self, leg: usize) {
+        let now = self.plan.session.now();
+        for waiting in self.waiting.iter_mut().filter(|it| it.leg == leg) {
+            waiting.placement.refresh(&self.plan.class, now);
+        }
+    }
+
+    fn send_leg(&mut self, number: usize, permit: Permit) {
+        let now = self.now();
+        let Some(leg) = self.legs.iter_mut().find(|it| it.number == number) else {
+            return;
+        };
+        let mut route = Vec::new();
+        for waiting in self.waiting.iter_mut().filter(|it| it.leg == number) {
+            waiting.since = now;
+            waiting.placement.sent(now);
+            route.push(Hop {
+                vendor: waiting.placement.vendor,
+                lease: waiting.placement.lease,
+                grant: waiting.placement.grant.clone(),
+            });
+        }
+        let header = ChunkHeader {
+            owner: self.plan.session.id,
+            chunk: self.id,
+            route,
+            pieces: self.plan.class.pieces,
+            plaintext_bytes: self.chunk.plaintext_bytes,
+            request_id: self.plan.request_id,
+        };
+        self.events
+            .push(leg.send(permit, header, self.chunk, self.digest));
     }
 
     fn take(&mut self, event: Event) {
         match event {
-            Event::Report(leg, report) => {
-                if let Some(leg) = self.legs.iter().find(|it| it.number == leg) {
-                    leg.heard(self.now());
+            Event::Report(leg, report) => match report {
+                HopReport::Stored { vendor, receipts } => self.receipt(vendor, &receipts),
+                HopReport::Failed {
+                    vendor,
+                    from,
+                    refusal,
+                } => self.failed(leg, vendor, from, &refusal),
+                HopReport::Progress {
+                    vendor,
+                    received_bytes,
+                } => {
+                    if let Some(leg) = self.legs.iter_mut().find(|it| it.number == leg) {
+                        leg.progressed(vendor, received_bytes);
+                    }
                 }
-                match report {
-                    HopReport::Stored { vendor, receipts } => self.receipt(vendor, &receipts),
-                    HopReport::Failed {
-                        vendor,
-                        from,
-                        refusal,
-                    } => self.failed(leg, vendor, from, &refusal),
-                    HopReport::Progress { .. } => {}
-                }
+            },
+            Event::Admitted(leg, permit) => {
+                self.refresh_grants(leg);
+                self.send_leg(leg, permit);
             }
             Event::Refused(leg, refusal) => self.fail_leg(leg, &refusal),
             Event::Ended(leg) => self.fail_leg(leg, &ChunkRefusal::Cut),
@@ -367,23 +458,24 @@ impl<'a> Sending<'a> {
         }
     }
 
-    /// Legs that stand still, or have taken all the time there is: the first hop that was not heard of is given up,
+    /// Legs that have stalled: the first hop that was not heard of is given up,
     /// what should have passed it goes on directly.
     fn fail_overdue(&mut self) {
         let now = self.now();
-        let overdue: Vec<usize> = self
+        let overdue: Vec<(usize, Duration)> = self
             .legs
             .iter()
-            .filter(|leg| leg.due() <= now)
-            .map(|leg| leg.number)
+            .filter(|leg| leg.due(now).is_some_and(|due| due <= now))
+            .map(|leg| (leg.number, leg.silence_limit()))
             .collect();
         let silent = ChunkRefusal::Link("nothing was heard of it in time".to_owned());
-        for leg in overdue {
+        for (leg, silence_limit) in overdue {
             if let Some(at) = self.waiting.iter().position(|it| it.leg == leg) {
                 let waiting = self.waiting.remove(at);
                 let (vendor, waited) = (waiting.placement.vendor, now.saturating_sub(waiting.since));
                 let paths = &self.engine.context.paths;
-                paths.outwaited(vendor, Way::Write, now, waited);
+                // The link may have stalled before this leg began.
+                paths.outwaited(vendor, Way::Write, now, waited.max(silence_limit));
                 paths.failed(vendor, now, Fault::Silent);
                 if waiting.relayed {
                     // Not heard of may also be: not told of.
@@ -505,7 +597,10 @@ impl<'a> Sending<'a> {
     }
 
     fn position(&self, vendor: VendorId) -> Option<usize> {
-        self.waiting.iter().position(|it| it.placement.vendor == vendor)
+        let is_sent = |leg: usize| self.legs.iter().any(|it| it.number == leg && !it.is_queued());
+        self.waiting
+            .iter()
+            .position(|it| it.placement.vendor == vendor && is_sent(it.leg))
     }
 
     fn now(&self) -> Duration {

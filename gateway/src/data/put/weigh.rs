@@ -17,6 +17,8 @@ pub(super) struct Weighing<'a> {
     pub(super) stored: &'a [VendorId],
     /// Those that were sent one.
     pub(super) tried: &'a [VendorId],
+    /// Those whose copy was abandoned after the grace period.
+    pub(super) slow: &'a [VendorId],
 }
 
 impl Weighing<'_> {
@@ -77,6 +79,8 @@ impl Weighing<'_> {
             let mut figure = 0;
             let verdict = if self.stored.contains(&vendor) {
                 Verdict::Selected
+            } else if self.slow.contains(&vendor) {
+                Verdict::Slow
             } else if self.tried.contains(&vendor) {
                 Verdict::Failed
             } else if let Some(unfit) = unfit(&vendor) {

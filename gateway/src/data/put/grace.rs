@@ -1,0 +1,60 @@
+//! The grace period that follows the write quorum. When it is over, a chunk is stored without its slow copies, and repair
+//! adds them later.
+//!
+//! The period is as long as the quorum took, so that vendors on equal lines, or on one overloaded machine, normally all
+//! finish. Only a copy that is evidently slow is abandoned: it is still queued, or still arriving. A copy about which
+//! nothing is heard runs into the silence limit instead. That identifies a frozen vendor, so the next chunks avoid it, and
+//! sends the copy to another one.
+
+use super::leg::Leg;
+use crate::cluster::session::View;
+use crate::limits::QUORUM_GRACE_MIN;
+use std::time::Duration;
+use ullage_model::fat::placement;
+use ullage_model::fat::rows::ClassRow;
+use ullage_model::ids::VendorId;
+
+/// Whether a chunk with copies at `stored` may be committed without waiting for the others.
+pub(super) fn is_quorum(class: &ClassRow, view: &View, stored: &[VendorId]) -> bool {
+    let rows = stored.iter().filter_map(|vendor| view.vendors.get(vendor));
+    stored.len() >= placement::fewest_copies(class, view.format_level) as usize
+        && stored
+            .iter()
+            .any(|vendor| !view.trust.on_probation.contains(vendor))
+        && placement::check_zones(class, rows.map(|info| &info.row)).is_ok()
+}
+
+/// The grace period of one chunk.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Grace {
+    quorum_at: Duration,
+    length: Duration,
+}
+
+impl Grace {
+    /// Starts the period for a chunk that began at `began` and reached its quorum `now`.
+    pub(super) fn new(began: Duration, now: Duration) -> Self {
+        Self {
+            quorum_at: now,
+            length: now.saturating_sub(began).max(QUORUM_GRACE_MIN),
+        }
+    }
+
+    /// When the period ends for a copy that was started at `since`. A replacement for a failed copy gets a full period.
+    pub(super) fn end(&self, since: Duration) -> Duration {
+        self.quorum_at.max(since) + self.length
+    }
+
+    /// Whether to stop waiting for the copy that `leg` has been carrying to `vendor` since `since`.
+    pub(super) fn abandons(&self, leg: &Leg, vendor: VendorId, since: Duration, now: Duration) -> bool {
+        let is_over = now >= self.end(since);
+        if leg.is_queued() {
+            // Waiting is pointless if the link could not even carry this copy alone in time.
+            return is_over
+                || leg
+                    .measured_transfer_time()
+                    .is_some_and(|time| time > 2 * self.length);
+        }
+        is_over && leg.receiving_at(vendor).is_some_and(|at| at >= self.quorum_at)
+    }
+}
