@@ -256,7 +256,7 @@ struct Lines {
     /// The size of each object [default: 8MiB; 1GiB for gigabit].
     #[arg(long, value_parser = parse_bytes)]
     size: Option<u64>,
-    /// Measure the scenarios' lines with one plain TCP connection instead of Ullage.
+    /// Measure the scenarios' lines with plain TCP instead of Ullage.
     #[arg(long)]
     plain_tcp: bool,
 }

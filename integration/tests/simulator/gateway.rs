@@ -35,6 +35,8 @@ use ullage_model::wire::enrol::{INVITE_MS_DEFAULT, InviteRequest};
 use ullage_model::wire::metad::VendorInfo;
 use ullage_transport::authority::ClusterSecret;
 
+/// Where outbound-only vendors connect.
+const VENDOR_PORT: u16 = 9330;
 /// Clients of each gateway.
 const CLIENTS: usize = 3;
 const LOOK: Duration = Duration::from_millis(100);
@@ -88,7 +90,14 @@ pub async fn run(home: GatewayHome) -> anyhow::Result<()> {
     };
     let instance = Instance::passing(&*environment.random);
     let secret = ClusterSecret::new([0x5e; 32]);
-    let connected = connect(&secret, &metad_addresses(), instance.number(), &environment)?;
+    let mut connected = connect(&secret, &metad_addresses(), instance.number(), &environment)?;
+    if home.plan.connectivity.iter().any(|vendor| vendor.outbound_only) {
+        let listen = format!("0.0.0.0:{VENDOR_PORT}");
+        let advertise = format!("{}:{VENDOR_PORT}", Host::Gateway(home.number));
+        connected
+            .open_vendor_port(&listen, &advertise, &environment)
+            .await?;
+    }
     tokio::spawn(connected.upkeep(CancellationToken::new()));
     let parts = StoreParts {
         name: Host::Gateway(home.number).to_string(),

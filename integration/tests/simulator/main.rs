@@ -106,6 +106,9 @@ fn simulate(plan: &Plan, print: Option<Level>) {
 
 fn run(plan: &Plan, verbose: bool) -> anyhow::Result<String> {
     let scratch = tempfile::Builder::new().prefix("ullage-sim-").tempdir()?;
+    if verbose {
+        println!("{:?}", plan.connectivity);
+    }
     let (stage, history) = (Stage::default(), History::default());
     match plan.shape {
         Shape::Raft => {

@@ -104,6 +104,7 @@ pub async fn run(home: VendorHome) -> anyhow::Result<()> {
         metad: metad_addresses(),
         join_token_file: Some(token),
         zone: name.clone(),
+        outbound_only: connectivity.outbound_only,
         scrub_rate: 0,
         lost_after_s: 2,
         ..Config::new(home.data.clone(), name, Vec::new())

@@ -1,9 +1,10 @@
-//! Measures an emulated line with a single TCP connection and no Ullage, which calibrates the line and bounds the results.
+//! Measures an emulated line with plain TCP and no Ullage, which calibrates the line and bounds the results.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
+use futures::future::try_join_all;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::process::{Child, Command};
@@ -15,10 +16,12 @@ use crate::cluster::{Host, Line, Network, Placement};
 const TRANSFER_SECONDS: u64 = 10;
 const TIMEOUT: Duration = Duration::from_secs(120);
 const BLOCK_BYTES: usize = 1 << 16;
+/// Linux's default send buffer of 4 MiB limits a connection on a long, fast line. One is opened for each this many bytes in flight.
+const BYTES_IN_FLIGHT_PER_CONNECTION: f64 = 2e6;
 
 /// The heading of the table whose rows [`table_row`] returns.
-pub const TABLE_HEADING: &str = "| Mbit/s to/from the vendor, round trip | share of the downlink | share of the uplink | \
-    bytes sent per byte read |\n|---|---|---|---|";
+pub const TABLE_HEADING: &str = "| Mbit/s to/from the vendor, round trip | connections | share of the downlink | \
+    share of the uplink | bytes sent per byte read |\n|---|---|---|---|---|";
 
 /// Measures both directions of a line, one after the other.
 ///
@@ -27,18 +30,27 @@ pub const TABLE_HEADING: &str = "| Mbit/s to/from the vendor, round trip | share
 pub async fn table_row(line: Line) -> anyhow::Result<String> {
     let mut network = Network::new(Placement::Namespaces)?;
     let host = network.add_behind_router(Some(line), false)?;
-    let listener = TcpListener::bind((network.own_address(), 0)).await?;
-    let bytes = |bits_per_s: u64| bits_per_s / 8 * TRANSFER_SECONDS;
-    let share = |time: Duration| percent(TRANSFER_SECONDS as f64 / time.as_secs_f64());
-    let uplink_bytes = bytes(line.from_vendor_bits_per_s);
-    let uplink = send_from(&host, &listener, uplink_bytes).await?;
-    let sent = host.line_bytes()?.from_vendor as f64 / uplink_bytes as f64;
-    let downlink = send_to(&host, &listener, bytes(line.to_vendor_bits_per_s)).await?;
+    let in_flight = line.from_vendor_bits_per_s as f64 / 8.0 * line.round_trip.as_secs_f64();
+    let mut listeners = Vec::new();
+    while listeners.len() as f64 * BYTES_IN_FLIGHT_PER_CONNECTION <= in_flight {
+        listeners.push(TcpListener::bind((network.own_address(), 0)).await?);
+    }
+    let connections = listeners.len() as u64;
+    let bytes = |bits_per_s: u64| bits_per_s / 8 * TRANSFER_SECONDS / connections;
+    let (up, down) = (
+        bytes(line.from_vendor_bits_per_s),
+        bytes(line.to_vendor_bits_per_s),
+    );
+    let uplink = try_join_all(listeners.iter().map(|listener| send_from(&host, listener, up))).await?;
+    let sent = host.line_bytes()?.from_vendor as f64 / (up * connections) as f64;
+    let downlink = try_join_all(listeners.iter().map(|listener| send_to(&host, listener, down))).await?;
+    let [downlink, uplink] = [downlink, uplink].map(|times| {
+        let longest = times.into_iter().max().unwrap_or_default();
+        percent(TRANSFER_SECONDS as f64 / longest.as_secs_f64())
+    });
     Ok(format!(
-        "| {} | {} | {} | {sent:.2} |",
-        show_line(line),
-        share(downlink),
-        share(uplink)
+        "| {} | {connections} | {downlink} | {uplink} | {sent:.2} |",
+        show_line(line)
     ))
 }
 
