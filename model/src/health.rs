@@ -99,12 +99,15 @@ codes! {
     NoGateway = "no_gateway", Critical, unhealthy: true;
     /// A gateway can connect to no vendor, so it can neither read nor write chunks.
     GatewayIsolated = "gateway_isolated", Critical, unhealthy: true;
+    /// Outbound-only vendors are connected to some gateways but not to this one, so it cannot use their copies.
+    GatewayLacksVendors = "gateway_lacks_vendors", Warning, unhealthy: true;
 
     /// A vendor sends no heartbeats.
     VendorOffline = "vendor_offline", Warning, unhealthy: true;
     /// A vendor was offline for so long that its chunks are re-replicated.
     VendorLost = "vendor_lost", Warning, unhealthy: true;
-    /// A vendor sends heartbeats, but gateways cannot connect to its advertised address.
+    /// A vendor sends heartbeats, but gateways cannot connect to its advertised address or, if it is outbound-only, have
+    /// no connection from it.
     VendorUnreachable = "vendor_unreachable", Warning, unhealthy: true;
     /// A vendor failed repeated storage audits.
     VendorDistrusted = "vendor_distrusted", Warning, unhealthy: true;

@@ -15,6 +15,7 @@ use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName, UnixTime
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use ullage_gateway::api::admin as gateway_admin;
+use ullage_gateway::cluster::network::VENDOR_PORT_ROUTES;
 use ullage_gateway::kek::Kek;
 use ullage_integration::clients::repository;
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
@@ -150,6 +151,9 @@ const AGENT_RULES: &[(&str, For)] = &[
     (routes::COPIES, GATEWAY),
     (routes::PROBE_COOKIE, GATEWAY),
 ];
+
+/// The rules of a gateway's vendor port.
+const VENDOR_PORT_RULES: &[(&str, For)] = &[(routes::CHUNK_PUT, VENDOR)];
 
 /// Who may call a route of a gateway's admin API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -371,6 +375,7 @@ async fn start() -> anyhow::Result<(Cluster, Authority)> {
     let plan = Plan {
         agents: vec![AgentPlan::default(); 2],
         gateways: 1,
+        vendor_port: true,
         // These tests call single nodes and take their first answer: a busy moment must not start an election.
         metad_settings: "raft.election_min_ms = 5000\nraft.election_max_ms = 6000".to_owned(),
         ..Plan::default()
@@ -407,6 +412,15 @@ async fn every_route_of_every_service_refuses_whom_it_is_not_for() -> anyhow::Re
     ruled(agent, AGENT_RULES)?;
     let (cluster, authority) = start().await?;
     let all = everybody(&authority)?;
+    // The vendor port closes connections without a certificate, so `nobody` gets no response.
+    ruled(VENDOR_PORT_ROUTES, VENDOR_PORT_RULES)?;
+    let vendor_port = Target {
+        address: cluster.gateways[0].host.at(9330).to_string(),
+        expect: Expect::AnyGateway,
+        lane: 0,
+    };
+    ensure!(all[0].0.knock(&vendor_port, routes::CHUNK_PUT).await.is_err());
+    walk(&vendor_port, VENDOR_PORT_ROUTES, VENDOR_PORT_RULES, &all[1..]).await?;
     // Leader and followers alike.
     for node in &cluster.metads {
         walk(&metad_at(node.address), &metad, METAD_RULES, &all)

@@ -2,6 +2,7 @@
 //! metadata nodes have reported lately. Each check is a file here and a line in [`Metad::evaluate_health`].
 
 mod keep_free;
+mod outbound;
 mod paused;
 mod prices;
 
@@ -73,6 +74,7 @@ impl Metad {
         metadata::check(&inputs, &mut findings)?;
         vendors::check(&inputs, &mut findings)?;
         reachability::check(&inputs, &mut findings);
+        outbound::check(&inputs, &mut findings)?;
         scrubs::check(&inputs, &mut findings);
         traffic::check(&inputs, &mut findings);
         departures::check(&inputs, &mut findings)?;

@@ -36,6 +36,10 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         let Some(Unreachable { error, .. }) = verdict(inputs, row) else {
             continue;
         };
+        if row.characteristics.is_outbound_only() {
+            findings.push(super::outbound::not_connected(inputs, row));
+            continue;
+        }
         let (name, address) = (&row.name, &row.characteristics.address);
         findings.push(Finding::new(
             Code::VendorUnreachable,

@@ -5,6 +5,9 @@
 //! broken network cannot take a vendor out of service. A gateway that reaches none of several vendors is itself
 //! reported as isolated, and its failures do not count. Only a successful check or another address ends the verdict.
 //!
+//! An outbound-only vendor fails a gateway's check when it has no connection to that gateway. The reports also carry the
+//! gateways' vendor ports, which the leader passes on to the vendors.
+//!
 //! The verdict is not replicated. Its effect, the vendor's state in the FAT, is. A new leader does not know why a vendor
 //! is stale or dead, so it leaves that state alone while the gateways report failures, until one has reached the vendor.
 
@@ -56,6 +59,18 @@ impl Unreachable {
     pub(crate) fn duration(&self, now: Duration) -> Duration {
         self.failed_before + now.saturating_sub(self.declared)
     }
+}
+
+/// A gateway to which outbound-only vendors do not connect, although they connect to another one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct MissingVendors {
+    /// The gateway's instance number.
+    pub(crate) gateway: u64,
+    pub(crate) vendor_port: Option<String>,
+    /// Whether another gateway announces the same address.
+    pub(crate) port_is_shared: bool,
+    /// Never empty.
+    pub(crate) vendors: Vec<VendorId>,
 }
 
 #[derive(Debug, Default)]
@@ -211,6 +226,34 @@ impl Reachability {
         examples.cloned().collect()
     }
 
+    /// The gateways that have lacked connections from running outbound-only vendors for [`FAILING_FOR`].
+    pub(crate) fn missing_vendors(&self, now: Duration) -> Vec<MissingVendors> {
+        let inner = self.lock();
+        let reports = inner.reports.iter();
+        let current: Vec<_> = reports
+            .filter(|(_, report)| now.saturating_sub(report.received) < REPORT_TTL)
+            .collect();
+        let is_reached = |vendor| current.iter().any(|(_, other)| other.reached.contains(&vendor));
+        let missing = current.iter().filter_map(|(gateway, report)| {
+            let failed = report.failed.values().filter(|failed| {
+                failed.address == OUTBOUND_ONLY_ADDRESS
+                    && is_reached(failed.vendor)
+                    && inner.failed_while_running(failed, report.received)
+            });
+            let vendors: Vec<VendorId> = failed.map(|failed| failed.vendor).collect();
+            let same_port = current
+                .iter()
+                .filter(|(_, other)| other.vendor_port == report.vendor_port);
+            (!vendors.is_empty()).then(|| MissingVendors {
+                gateway: **gateway,
+                vendor_port: report.vendor_port.clone(),
+                port_is_shared: report.vendor_port.is_some() && same_port.count() > 1,
+                vendors,
+            })
+        });
+        missing.collect()
+    }
+
     /// The vendor ports of the gateways that are running.
     pub(crate) fn gateway_ports(&self, now: Duration) -> GatewayPorts {
         let inner = self.lock();
@@ -338,6 +381,51 @@ mod tests {
         assert!(!leader.blocks_return(&row("a:2"), at(200), false));
         leader.report(9, report(&[1], &[], 0), at(200));
         assert!(!leader.blocks_return(&row("a:1"), at(200), true));
+    }
+
+    fn outbound_report(reached: &[u64], failed: &[u64], port: Option<&str>) -> ReachabilityReport {
+        let mut report = report(reached, failed, 60);
+        for failed in &mut report.failed {
+            OUTBOUND_ONLY_ADDRESS.clone_into(&mut failed.address);
+        }
+        report.vendor_port = port.map(str::to_owned);
+        report
+    }
+
+    #[test]
+    fn outbound_only_vendors_without_connections_are_unreachable_and_do_not_isolate_the_gateway() {
+        let leader = leader(0..=100, &[outbound_report(&[], &[1, 2], None)]);
+        assert!(leader.evaluate(&row(OUTBOUND_ONLY_ADDRESS), at(100)).is_some());
+        assert!(leader.isolated_gateways(at(100)).is_empty());
+        assert!(leader.missing_vendors(at(100)).is_empty());
+    }
+
+    #[test]
+    fn a_gateway_that_lacks_a_vendor_which_another_has_is_reported() {
+        for (port, port_is_shared) in [(None, false), (Some("g2:1"), false), (Some("g1:1"), true)] {
+            let reports = [
+                outbound_report(&[1], &[], Some("g1:1")),
+                outbound_report(&[], &[1], port),
+            ];
+            let leader = leader(0..=100, &reports);
+            assert!(leader.evaluate(&row(OUTBOUND_ONLY_ADDRESS), at(100)).is_none());
+            let expected = MissingVendors {
+                gateway: 2,
+                vendor_port: port.map(str::to_owned),
+                port_is_shared,
+                vendors: vec![VENDOR],
+            };
+            assert_eq!(leader.missing_vendors(at(100)), [expected]);
+        }
+    }
+
+    #[test]
+    fn a_gateway_that_stops_reporting_leaves_the_list_of_ports() {
+        let reports = [Some("g2:1"), None, Some("g1:1")].map(|port| outbound_report(&[], &[], port));
+        let leader = leader([], &reports);
+        assert_eq!(leader.gateway_ports(at(100)).addresses, ["g1:1", "g2:1"]);
+        leader.report(1, reports[0].clone(), at(110));
+        assert_eq!(leader.gateway_ports(at(100) + REPORT_TTL).addresses, ["g2:1"]);
     }
 
     #[test]

@@ -90,15 +90,16 @@ impl Metad {
         else {
             return Ok(());
         };
-        let cluster = query::cluster(&**self.stale()).map_err(unavailable)?;
-        let level = cluster.map_or(0, |row| row.format_level);
-        if register.characteristics.is_outbound_only() && level < OUTBOUND_ONLY_LEVEL {
-            return Err(MetadError::Refused(Rejection::Invalid(format!(
-                "outbound_only needs format level {OUTBOUND_ONLY_LEVEL}, but the cluster is at level {level}. Its operator \
-                 must upgrade all services and run `ullage admin upgrade finalize`"
-            ))));
+        if !register.characteristics.is_outbound_only() {
+            return Ok(());
         }
-        Ok(())
+        if self.awaits_first_level()? {
+            return Err(MetadError::Unavailable(
+                "the cluster is still being created".to_owned(),
+            ));
+        }
+        let cluster = query::cluster(&**self.stale()).map_err(unavailable)?;
+        allows_outbound_only(cluster.map_or(0, |row| row.format_level))
     }
 
     /// Those of `vendors` that are not unreachable. Only the leader knows, so other nodes return all.
@@ -117,5 +118,26 @@ impl Metad {
         let is_remote = |instance| instance != 0 && instance != MOVER_INSTANCE;
         Ok(level >= REACHABILITY_LEVEL
             && sessions.any(|row| row.state == SessionState::Live && is_remote(row.instance)))
+    }
+}
+
+fn allows_outbound_only(level: u32) -> Result<(), MetadError> {
+    if level >= OUTBOUND_ONLY_LEVEL {
+        return Ok(());
+    }
+    Err(MetadError::Refused(Rejection::Invalid(format!(
+        "outbound_only needs format level {OUTBOUND_ONLY_LEVEL}, but the cluster is at level {level}. Its operator must \
+         upgrade all services and run `ullage admin upgrade finalize`"
+    ))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::allows_outbound_only;
+
+    #[test]
+    fn outbound_only_vendors_are_refused_below_level_7() {
+        assert!(allows_outbound_only(7).is_ok());
+        assert!(allows_outbound_only(6).is_err_and(|error| error.to_string().contains("upgrade finalize")));
     }
 }

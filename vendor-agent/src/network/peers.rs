@@ -23,6 +23,7 @@ use ullage_model::wire::chunk::{ChunkHeader, ChunkPart, ChunkRefusal, HopReport}
 use ullage_model::wire::routes;
 use ullage_transport::client::{Answer, Client, Target};
 use ullage_transport::frame::{FrameError, framed, messages};
+use ullage_transport::identity::Expect;
 
 /// How long the next hop may take to say whether it takes a chunk: longer than it waits for memory.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
@@ -75,7 +76,7 @@ impl NetworkPeers {
                     let _ = release.send(parts);
                     return Ok(reports);
                 }
-                Err(refusal @ (ChunkRefusal::Link(_) | ChunkRefusal::Overloaded)) => {
+                Err(refusal) if may_be_the_routes_fault(&refusal, &target) => {
                     tracing::debug!(%vendor, via = target.address, %refusal, "trying another route for a copy");
                     self.routes.failed(vendor, &target);
                 }
@@ -162,6 +163,15 @@ impl PeerSender for NetworkPeers {
 
     fn learn(&self, addresses: &[(VendorId, String)]) {
         self.routes.learn_vendors(addresses);
+    }
+}
+
+/// A gateway may be overloaded with relays. If the vendor itself is overloaded, no other route helps.
+fn may_be_the_routes_fault(refusal: &ChunkRefusal, route: &Target) -> bool {
+    match refusal {
+        ChunkRefusal::Link(_) => true,
+        ChunkRefusal::Overloaded => route.expect == Expect::AnyGateway,
+        _ => false,
     }
 }
 

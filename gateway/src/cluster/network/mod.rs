@@ -13,6 +13,7 @@ mod vendor_port;
 
 pub use agents::NetworkAgents;
 pub use metad::NetworkMetad;
+pub use vendor_port::VENDOR_PORT_ROUTES;
 pub(crate) use vendor_port::VendorPort;
 
 /// Connections for calls that are small and urgent.

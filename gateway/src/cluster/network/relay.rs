@@ -38,7 +38,7 @@ const DIGEST_BYTES: u64 = 32;
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(30);
 /// A relay is aborted when no byte of the chunk has passed for this long. Reports do not count: a target could send them
 /// for ever.
-const STALL_TIMEOUT: Duration = Duration::from_secs(120);
+const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(super) struct Relay {
     agents: NetworkAgents,

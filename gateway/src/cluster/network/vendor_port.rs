@@ -2,7 +2,8 @@
 //! (`ullage_transport::reverse`), and any vendor may send it a chunk to relay (`relay.rs`).
 //!
 //! The port may be open to the internet. A connection that has not proved a vendor's identity is closed after
-//! [`HANDSHAKE_TIMEOUT`], and at most [`HANDSHAKES_MAX`] of them exist.
+//! [`HANDSHAKE_TIMEOUT`], or three times that if it has begun an ordinary TLS handshake. At most
+//! [`HANDSHAKES_MAX`] of them exist.
 
 use super::relay::Relay;
 use super::{LANE_CALLS, NetworkAgents};
@@ -34,6 +35,14 @@ const HANDSHAKES_MAX: usize = 512;
 const RELAY_WINDOW_BYTES: u32 = 2 * 1024 * 1024;
 /// How long relayed chunks may continue when the gateway stops. The leader orders an interrupted copy again.
 const DRAIN: Duration = Duration::from_secs(1);
+
+const RELAY: Route = Route {
+    path: routes::CHUNK_PUT,
+    callers: Callers::VENDOR,
+    body_bytes: 0,
+};
+/// The routes that a gateway's vendor port serves.
+pub const VENDOR_PORT_ROUTES: &[Route] = &[RELAY];
 
 /// What the port and the calls to vendors share.
 #[derive(Debug, Default)]
@@ -123,12 +132,7 @@ impl VendorPort {
 
     /// Serves until `stop`.
     pub(crate) fn serve(self, credentials: Credentials, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        let route = Route {
-            path: routes::CHUNK_PUT,
-            callers: Callers::VENDOR,
-            body_bytes: 0,
-        };
-        let api = Api::new(self.relay).stream(route, |relay: Arc<Relay>, peer, request| {
+        let api = Api::new(self.relay).stream(RELAY, |relay: Arc<Relay>, peer, request| {
             relay.put(peer, request).boxed()
         });
         let limits = ServerLimits {

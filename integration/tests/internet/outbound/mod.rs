@@ -1,0 +1,221 @@
+//! Outbound-only vendors on loopback: data, repair through a gateway, restarts, the vendor port's checks, and findings.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context as _, bail, ensure};
+use bytes::Bytes;
+use http::HeaderMap;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use ullage_integration::cluster::{AgentPlan, Cluster, Node, Plan};
+use ullage_integration::content::Content;
+use ullage_integration::daemon::ready_deadline;
+use ullage_integration::http1::Body;
+use ullage_integration::{metrics, patient, seed, settle};
+use ullage_model::codec;
+use ullage_model::health::Code;
+use ullage_model::ids::VendorId;
+use ullage_model::wire::chunk::ChunkRefusal;
+use ullage_model::wire::routes;
+use ullage_transport::authority::{Authority, ClusterSecret};
+use ullage_transport::client::{CallError, Client, ClientLimits, Target};
+use ullage_transport::credentials::Credentials;
+use ullage_transport::identity::{Expect, Identity};
+use ullage_transport::network::TokioNetwork;
+use ullage_transport::reverse::preamble;
+
+const BUCKET: &str = "outbound";
+const VENDOR_PORT: u16 = 9330;
+/// Unauthenticated connections that a gateway keeps.
+const HANDSHAKES_MAX: usize = 512;
+
+fn outbound_agent() -> AgentPlan {
+    AgentPlan {
+        devices: 1,
+        outbound_only: true,
+        ..AgentPlan::default()
+    }
+}
+
+async fn metric(node: &Node, name: &str) -> anyhow::Result<f64> {
+    let page = node.daemon.metrics().await?;
+    metrics::sum(&page, name, "").with_context(|| format!("{} has no {name}", node.name))
+}
+
+async fn wait_for_connections(cluster: &Cluster, vendors: u8) -> anyhow::Result<()> {
+    settle::until(ready_deadline(), async || {
+        for gateway in &cluster.gateways {
+            let connected = metric(gateway, "ullage_gateway_vendors_connected").await?;
+            ensure!((connected - f64::from(vendors)).abs() < 0.5, "{} has {connected} vendors", gateway.name);
+        }
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn outbound_only_vendors_store_serve_and_repair() -> anyhow::Result<()> {
+    let seed = seed::announce("outbound_only_vendors_store_serve_and_repair");
+    let mut cluster = Cluster::start(Plan {
+        metads: 1,
+        agents: vec![outbound_agent(); 3],
+        ..Plan::default()
+    })
+    .await?;
+    for agent in &cluster.agents {
+        ensure!(TcpStream::connect(agent.address).await.is_err(), "{} listens", agent.name);
+    }
+    wait_for_connections(&cluster, 3).await?;
+    let admin = cluster.admin(0);
+    cluster.s3(0).create_bucket(BUCKET).await?;
+    let content = Content::new(seed, "object", 1_500_000);
+    patient::put(&cluster.s3(0), BUCKET, "object", Body::Content(content)).await?;
+    admin.wait_until_well(settle::deadline()).await?;
+    admin.compare_local_fats()?;
+    ensure!(admin.run(&["vendor", "list"])?.contains("outbound-only"));
+
+    // The first read after a restart waits for the vendors.
+    cluster.gateways[1].kill()?;
+    cluster.gateways[1].restart().await?;
+    cluster.s3(1).check(BUCKET, "object", content).await?;
+
+    // The removed vendor keeps trying to connect.
+    let removed = admin.fullest_vendor()?;
+    let removed_id = VendorId(removed.vendor.0.parse()?);
+    admin.run(&["vendor", "remove", &removed.name, "--force"])?;
+    settle::until(settle::deadline(), async || {
+        let copies = admin.fat_show(BUCKET, "object")?.chunks.remove(0).copies;
+        let good = copies.iter().filter(|copy| copy.state == "good" && copy.vendor != removed.vendor);
+        ensure!(good.count() == 2, "not repaired: {copies:?}");
+        Ok(())
+    })
+    .await?;
+    let mut relayed = 0.0;
+    for gateway in &cluster.gateways {
+        relayed += metric(gateway, "ullage_gateway_relayed_bytes_total").await?;
+    }
+    ensure!(relayed >= 1_500_000.0, "{relayed} bytes were relayed");
+    wait_for_connections(&cluster, 2).await?;
+
+    let port = cluster.gateways[0].host.at(VENDOR_PORT);
+    only_current_vendors_may_use_the_port(&cluster, port, removed_id).await?;
+    unauthenticated_connections_are_bounded(&cluster, port).await?;
+    settle::until(ready_deadline(), async || {
+        cluster.s3(0).check(BUCKET, "object", content).await?;
+        let paths = admin.run(&["--json", "path"])?;
+        let probes = cluster.gateways[0].daemon.metrics().await?;
+        let answered = metrics::sum(&probes, "ullage_gateway_probes_total", "outcome=\"answered\"");
+        ensure!(answered.is_some_and(|answered| answered > 0.0), "no probe was answered: {paths}");
+        Ok(())
+    })
+    .await
+}
+
+async fn only_current_vendors_may_use_the_port(cluster: &Cluster, port: SocketAddr, removed: VendorId) -> anyhow::Result<()> {
+    let authority = Authority::derive(&ClusterSecret::read(&cluster.cluster_secret())?)?;
+    let target = Target {
+        address: port.to_string(),
+        expect: Expect::AnyGateway,
+        lane: 0,
+    };
+    let request = async |credentials: Credentials, path: &str| {
+        let client = Client::new(Arc::new(TokioNetwork), credentials, ClientLimits::default());
+        client.call_bytes(&target, path, HeaderMap::new(), Bytes::new(), ready_deadline()).await
+    };
+    let issued = |identity| Credentials::issued_by(&authority, identity, SystemTime::now());
+    for (identity, path, expected) in [
+        (Identity::Gateway(1), routes::CHUNK_PUT, 403),
+        (Identity::Metad(1), routes::CHUNK_PUT, 403),
+        (Identity::Vendor(removed), routes::CHUNK_READ, 404),
+    ] {
+        let response = request(issued(identity)?, path).await;
+        let is_expected = matches!(response, Err(CallError::Status { status, .. }) if status == expected);
+        ensure!(is_expected, "{identity} {path}: {response:?}");
+    }
+    let response = request(Credentials::anonymous(authority.fingerprint())?, routes::CHUNK_PUT).await;
+    ensure!(matches!(response, Err(CallError::NotSent { .. })), "no certificate: {response:?}");
+    let response = request(issued(Identity::Vendor(removed))?, routes::CHUNK_PUT).await;
+    let Err(CallError::Application(refusal)) = response else {
+        bail!("a removed vendor got {response:?}");
+    };
+    let refusal: ChunkRefusal = codec::decode(&refusal)?;
+    ensure!(refusal.to_string().contains("is revoked"), "{refusal}");
+
+    let mut stream = TcpStream::connect(port).await?;
+    stream.write_all(&preamble(removed, 0)).await?;
+    let received = timeout(ready_deadline(), stream.read(&mut [0])).await??;
+    ensure!(received == 0, "the gateway starts a handshake with a removed vendor");
+    Ok(())
+}
+
+/// One connection too many closes the oldest at once, and the others are closed after their timeout.
+async fn unauthenticated_connections_are_bounded(cluster: &Cluster, port: SocketAddr) -> anyhow::Result<()> {
+    let mut streams = Vec::new();
+    for _ in 0..=HANDSHAKES_MAX {
+        streams.push(TcpStream::connect(port).await?);
+    }
+    for (index, stream) in streams.iter_mut().enumerate() {
+        let received = timeout(ready_deadline(), stream.read(&mut [0])).await;
+        ensure!(matches!(received, Ok(Ok(0) | Err(_))), "connection {index} stays open");
+    }
+    wait_for_connections(cluster, 2).await
+}
+
+async fn restart_with_port(gateway: &mut Node, advertised_port: u16) -> anyhow::Result<()> {
+    gateway.kill()?;
+    gateway.arguments = vec![
+        format!("--vendor-listen={}", gateway.host.at(VENDOR_PORT)),
+        format!("--vendor-advertise={}", gateway.host.at(advertised_port)),
+    ];
+    gateway.restart().await
+}
+
+/// Waits until the only finding about connections is `expected`: its code, and a part of its cause.
+async fn wait_for_finding(cluster: &Cluster, expected: Option<(Code, &str)>) -> anyhow::Result<()> {
+    let codes = [Code::VendorUnreachable, Code::GatewayLacksVendors, Code::GatewayIsolated, Code::VendorOffline];
+    settle::until(Duration::from_secs(90), async || {
+        let mut findings = cluster.admin(0).findings()?;
+        findings.retain(|finding| codes.iter().any(|code| code.name() == finding.code));
+        match (findings.as_slice(), expected) {
+            ([], None) => Ok(()),
+            ([only], Some((code, cause))) if only.code == code.name() && only.cause.contains(cause) => Ok(()),
+            _ => bail!("expected {expected:?}, found {findings:?}"),
+        }
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn findings_name_the_reason_why_a_vendor_is_not_connected() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(Plan {
+        metads: 1,
+        agents: Vec::new(),
+        copies: 1,
+        ..Plan::default()
+    })
+    .await?;
+    let vendor = cluster.add_agent(&outbound_agent())?;
+    cluster.agents[vendor].restart().await?;
+    wait_for_finding(&cluster, Some((Code::VendorUnreachable, "no gateway has a vendor port"))).await?;
+    let table = cluster.admin(0).run(&["vendor", "list"])?;
+    ensure!(table.contains("unreachable"), "{table}");
+
+    // Nothing listens at this port of the gateway's own address.
+    let closed_port = VENDOR_PORT + 1;
+    restart_with_port(&mut cluster.gateways[1], closed_port).await?;
+    let closed = cluster.gateways[1].host.at(closed_port).to_string();
+    wait_for_finding(&cluster, Some((Code::VendorUnreachable, &closed))).await?;
+
+    restart_with_port(&mut cluster.gateways[1], VENDOR_PORT).await?;
+    wait_for_finding(&cluster, Some((Code::GatewayLacksVendors, "it has no vendor port"))).await?;
+
+    restart_with_port(&mut cluster.gateways[0], VENDOR_PORT).await?;
+    wait_for_finding(&cluster, None).await?;
+    cluster.wait_for_vendors(1).await?;
+    let log = cluster.agents[vendor].daemon.log()?;
+    ensure!(log.contains(Code::VendorUnreachable.name()), "the vendor's log lacks the finding");
+    Ok(())
+}
