@@ -41,8 +41,6 @@ pub const SLICE_AGE: Duration = Duration::from_secs(10);
 pub const PART_FRAMES: usize = 8;
 /// Chunks up to this long go from the gateway to each vendor at once: the bytes are few, the waits are not.
 pub const FAN_OUT_BYTES: u64 = 64 * 1024;
-/// A vendor whose round trip is at most this is presumed to be on the gateway's own, fast network.
-pub const NEAR_ROUND_TRIP: Duration = Duration::from_millis(10);
 /// The shortest time that a chunk waits for its slow copies after it has reached its write quorum.
 pub const QUORUM_GRACE_MIN: Duration = Duration::from_secs(2);
 /// Copies of one chunk that may be tried beyond those the class asks for, under one chunk id.

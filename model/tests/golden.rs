@@ -51,6 +51,8 @@ mod tenant_limits;
 mod unreadable;
 #[path = "golden/vendor_checks.rs"]
 mod vendor_checks;
+#[path = "golden/write_progress.rs"]
+mod write_progress;
 
 use std::fmt::Debug;
 use std::fmt::Write as _;

@@ -18,6 +18,7 @@ use futures::{FutureExt, StreamExt};
 use http::HeaderMap;
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime};
 use tempfile::TempDir;
@@ -44,6 +45,54 @@ const DEADLINE: Duration = Duration::from_secs(5);
 
 fn ids(agents: &[Running]) -> Vec<VendorId> {
     agents.iter().map(Running::vendor).collect()
+}
+
+/// Sends a chunk slowly as a caller of format `level`. Returns the vendors that reported progress and those that stored it.
+async fn put_slowly(
+    cluster: &Cluster,
+    agents: &[Running],
+    level: u32,
+) -> (BTreeSet<VendorId>, BTreeSet<VendorId>) {
+    let header = routed(copy(1, level), 1 << 20, &ids(agents));
+    let bytes = stored(1 << 20, 1);
+    let mut parts = vec![framed(&codec::encode(&header))];
+    parts.extend(bytes.chunks(32 * 1024).map(bytes::Bytes::copy_from_slice));
+    parts.push(bytes::Bytes::copy_from_slice(&Digest::of(&bytes).0));
+    let parts = futures::stream::iter(parts).then(|part| async {
+        tokio::time::sleep(Duration::from_millis(120)).await;
+        Ok(Frame::data(part))
+    });
+    let mut headers = HeaderMap::new();
+    headers.insert(routes::FORMAT_LEVEL, level.into());
+    let (to, body) = (agents[0].target(), StreamBody::new(parts).boxed_unsync());
+    let response = cluster.client.open(&to, routes::CHUNK_PUT, headers, body).await;
+    let mut messages = ullage_transport::frame::messages(response.unwrap().into_body(), 1 << 20);
+    let (mut progressed, mut stored_at) = (BTreeSet::new(), BTreeSet::new());
+    while let Some(message) = messages.next().await {
+        match codec::decode(&message.unwrap()).unwrap() {
+            HopReport::Progress {
+                vendor,
+                received_bytes,
+            } => {
+                assert!((1..=bytes.len() as u64).contains(&received_bytes));
+                progressed.insert(vendor)
+            }
+            HopReport::Stored { vendor, .. } => stored_at.insert(vendor),
+            failed @ HopReport::Failed { .. } => panic!("{failed:?}"),
+        };
+    }
+    (progressed, stored_at)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_hop_reports_progress_but_only_to_callers_that_can_decode_it() {
+    let home = TempDir::new().unwrap();
+    let cluster = Cluster::new(home.path(), 1).await;
+    let agents = cluster.vendors(2).await;
+    let all: BTreeSet<VendorId> = ids(&agents).into_iter().collect();
+    let (new, old) = tokio::join!(put_slowly(&cluster, &agents, 7), put_slowly(&cluster, &agents, 6));
+    assert_eq!(new, (all.clone(), all.clone()));
+    assert_eq!(old, (BTreeSet::new(), all));
 }
 
 #[tokio::test(flavor = "multi_thread")]

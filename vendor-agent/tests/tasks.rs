@@ -146,6 +146,29 @@ fn a_sender_who_only_drips_is_given_up() {
     });
 }
 
+/// Eight chunks share a line of 16 KiB/s, so each takes more than eight minutes.
+#[test]
+fn chunks_that_share_a_slow_line_are_all_stored() {
+    let home = tempfile::tempdir().unwrap();
+    let machine = Machine::new();
+    runtime().block_on(async {
+        let running = machine.start(home.path()).await;
+        let (agent, bytes) = (&running.agent, &common::stored(1 << 20, 1));
+        let send = |counter| async move {
+            let slowly = common::parts(bytes, 16 * 1024).then(|part| async {
+                tokio::time::sleep(Duration::from_secs(8)).await;
+                part
+            });
+            let header = header(VendorId(1), copy(1, counter), 1 << 20, 1);
+            let reports = agent.put_chunk(header, slowly.boxed()).await;
+            reports.collect::<Vec<HopReport>>().await
+        };
+        for reports in futures::future::join_all((1..=8).map(send)).await {
+            assert!(matches!(reports[..], [HopReport::Stored { .. }]), "{reports:?}");
+        }
+    });
+}
+
 #[test]
 fn what_was_acknowledged_is_there_after_each_crash() {
     let home = tempfile::tempdir().unwrap();

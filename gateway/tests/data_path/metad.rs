@@ -59,6 +59,7 @@ pub struct Metad {
     faults: Mutex<MetadFaults>,
     start: tokio::time::Instant,
     short_grants: bool,
+    announcement: Mutex<fn(&mut RenewSessionReply)>,
 }
 
 #[derive(Default)]
@@ -113,6 +114,7 @@ impl Metad {
             faults: Mutex::default(),
             start: tokio::time::Instant::now(),
             short_grants: seed % 2 == 1,
+            announcement: Mutex::new(|_| {}),
         };
         metad.command(&Command::Initialise {
             cluster: CLUSTER,
@@ -168,6 +170,11 @@ impl Metad {
         assert_eq!(reply, Reply::Vendor(vendor));
     }
 
+    /// Changes what gateways learn when they renew their sessions.
+    pub fn announce(&self, change: fn(&mut RenewSessionReply)) {
+        *self.announcement.lock().unwrap() = change;
+    }
+
     pub fn set_faults(&self, faults: MetadFaults) {
         *self.faults.lock().unwrap() = faults;
     }
@@ -203,7 +210,7 @@ impl Metad {
         self.read(|rows| invariants::check(rows).unwrap());
     }
 
-    fn now(&self) -> ClusterTime {
+    pub fn now(&self) -> ClusterTime {
         ClusterTime(u64::try_from(self.start.elapsed().as_millis()).unwrap())
     }
 
@@ -464,7 +471,7 @@ impl Metad {
             row,
         };
         let state = self.state.lock().unwrap();
-        RenewSessionReply {
+        let mut reply = RenewSessionReply {
             cluster_time: query::cluster_time(&state.rows).unwrap(),
             index: state.index,
             leases: query::session_leases(&state.rows, session).unwrap(),
@@ -476,7 +483,9 @@ impl Metad {
                 .map_or(0, |row| row.format_level),
             traffic: Vec::new(),
             trust: Default::default(),
-        }
+        };
+        self.announcement.lock().unwrap()(&mut reply);
+        reply
     }
 }
 

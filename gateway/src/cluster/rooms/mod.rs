@@ -460,7 +460,9 @@ impl ClassRoom {
     }
 
     fn duties(&mut self, class: &str, now: Now, duties: &mut Vec<LeaseDuty>) {
-        let idle = now.local.saturating_sub(self.used_at) > LEASE_IDLE;
+        // Copies that are queued for a slow vendor may need the grants of a successor lease.
+        let idle = now.local.saturating_sub(self.used_at) > LEASE_IDLE
+            && self.leases.iter().all(|lease| lease.outstanding == 0);
         let least = room(FRAME_BYTES, 1);
         for lease in &mut self.leases {
             let kept = |since: Duration| now.local.saturating_sub(since);

@@ -44,10 +44,6 @@ impl Placement {
     pub fn refresh(&mut self, class: &ClassRow, now: Now) {
         let is_expiring = {
             let mut classes = self.rooms.lock();
-            if let Some(held) = classes.get_mut(&self.class) {
-                // A class with queued copies is not idle, so its leases get successors.
-                held.used_at = now.local;
-            }
             let lease = find(&mut classes, &self.class, self.lease);
             lease.is_none_or(|lease| now.cluster.plus(GRANT_MARGIN_MS) >= lease.grant_deadline)
         };

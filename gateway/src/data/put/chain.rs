@@ -8,10 +8,12 @@
 use crate::cluster::paths::Way;
 use crate::cluster::rooms::Placement;
 use crate::cluster::session::{GatewayContext, View};
-use crate::limits::{FAN_OUT_BYTES, NEAR_ROUND_TRIP};
+use crate::limits::FAN_OUT_BYTES;
 use std::time::Duration;
 use ullage_model::ids::VendorId;
 
+/// A vendor whose round trip is at most this is presumed to be on the gateway's own, fast network.
+const NEAR_ROUND_TRIP: Duration = Duration::from_millis(10);
 /// A distant vendor joins chains from this measured rate on, in bytes per second (100 Mbit/s).
 const DISTANT_RATE_MIN: u64 = 12_500_000;
 /// A near vendor leaves chains below this measured rate, in bytes per second.

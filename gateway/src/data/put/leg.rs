@@ -14,7 +14,7 @@ use crate::cluster::paths::Way;
 use crate::cluster::session::GatewayContext;
 use crate::crypt::STORED_FRAME;
 use crate::data::chunker::SealedChunk;
-use crate::limits::{NEAR_ROUND_TRIP, PART_FRAMES};
+use crate::limits::PART_FRAMES;
 use futures::stream::{self, AbortHandle, BoxStream};
 use futures::{FutureExt as _, StreamExt as _};
 use prometheus::IntGauge;
@@ -29,9 +29,8 @@ use ullage_model::wire::chunk::{ChunkHeader, ChunkPart, ChunkRefusal, HopReport}
 const BUFFERS_FILL_WITHIN: Duration = Duration::from_millis(500);
 /// A transfer may be silent for this many times as long as its bytes need at the link's rate, up to the given time.
 const TRANSFER_ALLOWANCE: (u32, Duration) = (3, Duration::from_secs(60));
-/// The silence limit of a distant vendor grows by this many round trips, up to the given time: on a congested line TCP
-/// needs seconds to recover from a loss.
-const DISTANCE_ALLOWANCE: (u32, Duration) = (30, Duration::from_secs(6));
+/// An allowance from this on means that the vendor is distant, not merely on a busy machine.
+const DISTANT_ALLOWANCE: Duration = Duration::from_millis(500);
 /// A link of a chain is slow if its receiver lags behind its sender by this long, and by as long as the sender took.
 const LAG_MIN: Duration = Duration::from_secs(2);
 
@@ -86,7 +85,8 @@ pub(super) struct Leg {
     /// When the connection last accepted bytes after its buffers were full, in µs; 0 if it has not.
     accepted_at: Arc<AtomicU64>,
     silence_limit: Duration,
-    is_distant: bool,
+    /// What the first vendor's distance adds to that. It is looked up only when the leg seems overdue.
+    allowance: Duration,
     abort: Option<AbortHandle>,
 }
 
@@ -108,9 +108,6 @@ impl Leg {
     ) -> Option<Self> {
         let first = *route.first()?;
         let paths = &context.paths;
-        let round_trip = paths.lowest_round_trip(first).filter(|it| *it > NEAR_ROUND_TRIP);
-        let (round_trips, most) = DISTANCE_ALLOWANCE;
-        let for_distance = (round_trip.unwrap_or_default() * round_trips).min(most);
         // The longest of them, because the reports of a hop pass those before it.
         let silence_limit = route
             .iter()
@@ -133,8 +130,8 @@ impl Leg {
             permit: None,
             moved_at: Duration::ZERO,
             accepted_at: Arc::default(),
-            silence_limit: silence_limit + for_distance,
-            is_distant: round_trip.is_some(),
+            silence_limit,
+            allowance: Duration::ZERO,
             abort: None,
         })
     }
@@ -247,22 +244,33 @@ impl Leg {
     /// When it is given up unless it makes progress before; `None` while it is queued.
     pub(super) fn due(&self, now: Duration) -> Option<Duration> {
         self.sent_at?;
+        let silence_limit = self.silence_limit + self.allowance;
         let Some(permit) = &self.permit else {
-            return Some(self.moved_at + self.silence_limit);
+            return Some(self.moved_at + silence_limit);
         };
         let load = permit.load();
-        let timeout = self.silence_limit.max(self.transfer_allowance(&load));
+        let timeout = silence_limit.max(self.transfer_allowance(&load));
         let link_moved_at = now.saturating_sub(load.stalled_for);
         let has_reported = permit.remaining() < self.bytes;
         Some(if has_reported {
-            (self.moved_at + timeout).min(link_moved_at + self.silence_limit)
+            (self.moved_at + timeout).min(link_moved_at + silence_limit)
         } else {
             self.accepted_at().unwrap_or(self.moved_at.min(link_moved_at)) + timeout
         })
     }
 
+    /// Whether it has stalled, even allowing for the vendor's current round trip.
+    pub(super) fn is_overdue(&mut self, now: Duration) -> bool {
+        if self.due(now).is_none_or(|due| due > now) {
+            return false;
+        }
+        self.allowance = self.context.agents.allowance(self.first);
+        self.due(now).is_some_and(|due| due <= now)
+    }
+
     fn transfer_allowance(&self, load: &Load) -> Duration {
-        if load.rate.is_none() && !self.is_distant {
+        // A near vendor is presumed to be fast until it is measured.
+        if load.rate.is_none() && self.allowance < DISTANT_ALLOWANCE {
             return Duration::ZERO;
         }
         // A small chunk can wait in the socket behind a large one.

@@ -184,7 +184,6 @@ impl<'a> Sending<'a> {
         }
         let now = self.now();
         let stored: Vec<VendorId> = self.done.iter().map(ValidatedCopy::vendor).collect();
-        // Checked every time: with more copies, the class may ask for more zones.
         if !is_quorum(&self.plan.class, &self.plan.session.view(), &stored) {
             return;
         }
@@ -464,9 +463,8 @@ impl<'a> Sending<'a> {
         let now = self.now();
         let overdue: Vec<(usize, Duration)> = self
             .legs
-            .iter()
-            .filter(|leg| leg.due(now).is_some_and(|due| due <= now))
-            .map(|leg| (leg.number, leg.silence_limit()))
+            .iter_mut()
+            .filter_map(|leg| leg.is_overdue(now).then_some((leg.number, leg.silence_limit())))
             .collect();
         let silent = ChunkRefusal::Link("nothing was heard of it in time".to_owned());
         for (leg, silence_limit) in overdue {

@@ -1,0 +1,308 @@
+//! Writes to vendors on slow lines: progress instead of deadlines, the choice of chains, and the grace period.
+
+mod lines;
+
+use crate::agents::Reached;
+use crate::harness::{Harness, Setup, parts};
+use crate::metad::{classes, copies_in_fat};
+use lines::{Line, Lines, Progress};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use ullage_gateway::data::store::Store;
+use ullage_gateway::limits::QUORUM_GRACE_MIN;
+use ullage_model::command::{Command, Conditions, Reply};
+use ullage_model::fat::rows::ClassRow;
+use ullage_model::ids::VendorId;
+use ullage_model::units::stored_bytes;
+use ullage_model::wire::outbound::OUTBOUND_ONLY_ADDRESS;
+use ullage_model::wire::traffic::TrafficReport;
+
+const MIB: u64 = 1 << 20;
+const CHUNK: u64 = 4 * MIB;
+const CLASS: &str = "WIDE";
+const HOME: Line = Line::mbit(50, 5, 150);
+const SLOW: Line = Line::mbit(2, 1, 300);
+const THIRD: VendorId = VendorId(3);
+
+/// A gateway with one vendor on each of `lines`, and a class of `copies` whose write quorum is `least`.
+async fn start(lines: &[Line], copies: u32, least: u32) -> Harness {
+    start_with(lines, (copies, least), Setup::default(), |_| {}).await
+}
+
+async fn start_with(
+    lines: &[Line],
+    (copies, least): (u32, u32),
+    setup: Setup,
+    prepare: impl FnOnce(&Harness),
+) -> Harness {
+    let setup = Setup {
+        vendors: lines.len(),
+        ..setup
+    };
+    let mut harness = Harness::new(Setup { ..setup }).await;
+    harness.metad.finalize_upgrade();
+    let class = ClassRow {
+        name: CLASS.to_owned(),
+        copies,
+        least,
+        zones: 0,
+        chunk_bytes: CHUNK,
+        ..classes().remove(0)
+    };
+    let reply = harness.metad.command(&Command::SetClassBounds(class));
+    assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
+    prepare(&harness);
+    let mut parts = parts(&harness.metad, &harness.agents, &setup);
+    "gateway with lines".clone_into(&mut parts.name);
+    parts.agents = Arc::new(Lines::new(
+        Reached(Arc::clone(&harness.agents)),
+        Arc::clone(&harness.metad),
+        lines,
+    ));
+    harness.metrics = parts.metrics.clone();
+    harness.store = Store::start(parts).await.unwrap();
+    harness
+}
+
+/// Stores `bytes` from each of `clients` at once, and returns how long that took.
+async fn put(harness: &Harness, prefix: &str, clients: u64, bytes: u64) -> Duration {
+    let (body, began) = (&harness.body(bytes), Instant::now());
+    let put = |client| async move {
+        let key = format!("{prefix}-{client}");
+        let stored = harness.put_as(&key, body, CLASS, Conditions::default()).await;
+        stored.unwrap_or_else(|error| panic!("{key}: {error}"));
+    };
+    futures::future::join_all((0..clients).map(put)).await;
+    began.elapsed()
+}
+
+fn copies_at(harness: &Harness, vendor: VendorId) -> usize {
+    copies_in_fat(&harness.metad, &[vendor])[&vendor].len()
+}
+
+fn assert_nobody_is_blamed(harness: &Harness) {
+    for path in harness.store.paths() {
+        assert!(path.failures < 1e-9 && !path.cooling, "{path:?}");
+    }
+}
+
+/// The vendors that were asked to forward a chunk.
+fn forwarders(harness: &Harness) -> Vec<VendorId> {
+    let sent = harness.agents.sent().into_iter();
+    sent.filter(|(_, _, rest)| !rest.is_empty())
+        .map(|(vendor, ..)| vendor)
+        .collect()
+}
+
+async fn check_equal_lines(line: Line, copies: u32) {
+    let harness = start(&[line; 3], copies, 2).await;
+    let took = put(&harness, "key", 4, 2 * CHUNK).await;
+    let sent = 8 * u64::from(copies) * stored_bytes(CHUNK);
+    assert_eq!(
+        harness.metrics.uplink_bytes.get(),
+        sent,
+        "{line:?}, {copies} copies"
+    );
+    assert_eq!(harness.metrics.chunks_short.get(), 0, "{line:?}, {copies} copies");
+    assert_eq!(forwarders(&harness), []);
+    assert_nobody_is_blamed(&harness);
+    // No line carries more than one copy of each of the eight chunks.
+    let busy = Duration::from_millis(8 * stored_bytes(CHUNK) * 8 / line.kbit.0);
+    assert!(took < busy * 5 / 4 + Duration::from_secs(2), "{line:?}: {took:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_copy_is_sent_once_and_directly_on_home_lines() {
+    for line in [HOME, Line::mbit(10, 1, 300), SLOW] {
+        check_equal_lines(line, 2).await;
+        check_equal_lines(line, 3).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn vendors_that_report_no_progress_work_on_slow_lines() {
+    for line in [HOME, SLOW] {
+        let progress = Progress::Never;
+        check_equal_lines(Line { progress, ..line }, 3).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_outlasts_its_leases_and_grants_and_the_clients_minimum_rate() {
+    // 256 kbit/s: each chunk takes over two minutes, and the body waits for the ones before it.
+    let line = Line {
+        kbit: (256, 256),
+        ..SLOW
+    };
+    let harness = start(&[line; 2], 2, 2).await;
+    let took = put(&harness, "key", 1, 6 * CHUNK).await;
+    assert!(took > Duration::from_secs(700), "{took:?}");
+    assert_eq!(harness.metrics.uplink_bytes.get(), 12 * stored_bytes(CHUNK));
+    assert_nobody_is_blamed(&harness);
+    harness.settle().await;
+    assert_eq!(harness.copies_stored(), 12);
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_uploads_leave_memory_for_new_ones() {
+    let setup = Setup {
+        upload_memory: 8 * CHUNK,
+        ..Setup::default()
+    };
+    let harness = start_with(&[SLOW; 2], (2, 2), setup, |_| {}).await;
+    let later = async {
+        sleep(Duration::from_secs(40)).await;
+        put(&harness, "later", 3, CHUNK).await
+    };
+    tokio::join!(put(&harness, "first", 2, 7 * CHUNK), later);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_completes_without_its_slow_copy_and_blames_nobody() {
+    let harness = start(&[Line::LOCAL, Line::LOCAL, SLOW], 3, 2).await;
+    let took = put(&harness, "key", 1, 8 * CHUNK).await;
+    assert!(took < 3 * QUORUM_GRACE_MIN, "{took:?}");
+    assert_eq!(harness.metrics.chunks_short.get(), 8);
+    assert_eq!(harness.metrics.copies_abandoned.get(), 8);
+    assert_eq!(copies_at(&harness, THIRD), 0);
+    assert_nobody_is_blamed(&harness);
+    assert!(harness.get("key-0").await.unwrap().is_some());
+
+    // A copy that fits into the grace period still arrives.
+    put(&harness, "small", 1, 200_000).await;
+    assert_eq!(copies_at(&harness, THIRD), 1);
+    harness.settle().await;
+    assert_eq!(harness.copies_stored(), 8 * 2 + 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_waits_for_a_slow_copy_that_its_quorum_needs() {
+    let harness = start(&[Line::LOCAL, Line::LOCAL, SLOW], 3, 3).await;
+    put(&harness, "key", 1, 2 * CHUNK).await;
+    assert_eq!(copies_at(&harness, THIRD), 2);
+    assert_nobody_is_blamed(&harness);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_at_a_vendor_on_probation_is_no_quorum_by_itself() {
+    let on_probation = |harness: &Harness| {
+        harness
+            .metad
+            .announce(|reply| reply.trust.on_probation = vec![VendorId(1)])
+    };
+    let harness = start_with(&[Line::LOCAL, SLOW], (2, 1), Setup::default(), on_probation).await;
+    put(&harness, "key", 1, CHUNK).await;
+    assert_eq!(copies_at(&harness, VendorId(2)), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slower_vendor_receives_less_data_but_some() {
+    let harness = start(&[HOME, HOME, Line::mbit(20, 2, 150)], 2, 2).await;
+    for round in 0..15 {
+        put(&harness, &format!("key-{round}"), 4, MIB).await;
+    }
+    let copies = [1, 2, 3].map(|vendor| copies_at(&harness, VendorId(vendor)));
+    assert!(
+        copies[2] >= 6 && copies[2] < copies[0].min(copies[1]),
+        "{copies:?}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_frozen_vendor_on_a_fast_network_costs_five_seconds() {
+    let harness = start(&[Line::LOCAL; 3], 3, 2).await;
+    for round in 0..20 {
+        put(&harness, &format!("warm-{round}"), 1, 10_000 + round % 2 * MIB).await;
+    }
+    harness.agents.set_stopped(THIRD, true);
+    let took = put(&harness, "key", 4, 3 * CHUNK).await;
+    assert!(took < Duration::from_millis(5100), "{took:?}");
+    assert!(harness.store.paths()[2].cooling, "later writes avoid it");
+}
+
+#[tokio::test(start_paused = true)]
+async fn invented_progress_does_not_hold_a_write() {
+    for per_second in [1, 1000, u64::MAX >> 20] {
+        let progress = Progress::Invented(per_second);
+        let harness = start(&[HOME, HOME, Line { progress, ..HOME }], 3, 3).await;
+        let began = Instant::now();
+        let stored = harness
+            .put_as("key", &harness.body(MIB), CLASS, Conditions::default())
+            .await;
+        assert!(stored.is_err());
+        // Three attempts, each ended by the silence limit.
+        assert!(
+            began.elapsed() < Duration::from_secs(60),
+            "{per_second}: {:?}",
+            began.elapsed()
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn near_vendors_with_slow_uplinks_leave_chains_after_the_first_chunk() {
+    let harness = start(&[Line::mbit(100, 2, 3); 2], 2, 2).await;
+    put(&harness, "first", 1, CHUNK).await;
+    assert_eq!(forwarders(&harness).len(), 1);
+    assert_nobody_is_blamed(&harness);
+    let took = put(&harness, "second", 1, 2 * CHUNK).await;
+    assert_eq!(forwarders(&harness).len(), 1);
+    assert!(took < Duration::from_secs(2), "{took:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn vendors_with_limits_or_on_probation_do_not_forward() {
+    let restrictions: [fn(&Harness); 3] = [
+        |harness| {
+            harness
+                .metad
+                .announce(|reply| reply.trust.on_probation = vec![THIRD])
+        },
+        |harness| {
+            harness.metad.announce(|reply| {
+                let upload_rate = Some(1 << 30);
+                reply.traffic = vec![(
+                    THIRD,
+                    TrafficReport {
+                        upload_rate,
+                        ..TrafficReport::default()
+                    },
+                )];
+            });
+        },
+        |harness| {
+            harness.metad.announce(|reply| {
+                let monthly_limit = Some(1 << 40);
+                reply.traffic = vec![(
+                    THIRD,
+                    TrafficReport {
+                        monthly_limit,
+                        ..TrafficReport::default()
+                    },
+                )];
+            });
+        },
+    ];
+    for restrict in restrictions {
+        let harness = start_with(&[Line::LOCAL; 3], (3, 3), Setup::default(), restrict).await;
+        put(&harness, "key", 12, MIB).await;
+        assert!(!forwarders(&harness).contains(&THIRD));
+        assert_eq!(
+            harness.metrics.uplink_bytes.get(),
+            12 * stored_bytes(MIB),
+            "it is the last hop"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outbound_only_vendor_is_in_no_chain() {
+    let outbound_only = |harness: &Harness| harness.metad.set_address(THIRD, OUTBOUND_ONLY_ADDRESS);
+    let harness = start_with(&[Line::LOCAL; 3], (3, 3), Setup::default(), outbound_only).await;
+    put(&harness, "key", 6, MIB).await;
+    for (vendor, _, rest) in harness.agents.sent() {
+        assert!(!rest.contains(&THIRD) && (vendor != THIRD || rest.is_empty()));
+    }
+    assert_eq!(harness.metrics.uplink_bytes.get(), 2 * 6 * stored_bytes(MIB));
+}

@@ -1,0 +1,121 @@
+//! Writes to vendors on slow lines, on real processes.
+
+use anyhow::{Context as _, ensure};
+use std::time::Duration;
+use ullage_integration::clients::skip;
+use ullage_integration::cluster::{AgentPlan, Cluster, Line, Placement, Plan};
+use ullage_integration::content::Content;
+use ullage_integration::http1::Body;
+use ullage_integration::{metrics, settle};
+
+const BUCKET: &str = "home";
+const MIB: u64 = 1 << 20;
+const TIMEOUT: Duration = Duration::from_secs(180);
+
+/// Three vendors on `lines`, or `None` if the test is skipped.
+async fn start(test: &str, lines: [Option<Line>; 3], copies: u32) -> anyhow::Result<Option<Cluster>> {
+    if let Some(reason) = Placement::Namespaces.unavailable() {
+        skip(test, &reason);
+        return Ok(None);
+    }
+    let agent = |line| AgentPlan {
+        line,
+        ..AgentPlan::default()
+    };
+    let cluster = Cluster::start(Plan {
+        metads: 1,
+        gateways: 1,
+        agents: lines.map(agent).to_vec(),
+        copies,
+        placement: Placement::Namespaces,
+        ..Plan::default()
+    })
+    .await?;
+    cluster.s3(0).create_bucket(BUCKET).await?;
+    Ok(Some(cluster))
+}
+
+/// Stores one object of `bytes` from each of `clients` at once.
+async fn put(cluster: &Cluster, clients: u64, bytes: u64) -> anyhow::Result<()> {
+    let s3 = &cluster.s3(0);
+    let put = |client: u64| async move {
+        let key = client.to_string();
+        s3.put(BUCKET, &key, Body::Content(Content::new(1, &key, bytes))).await
+    };
+    futures::future::try_join_all((0..clients).map(put)).await?;
+    Ok(())
+}
+
+async fn gateway_metric(cluster: &Cluster, name: &str) -> anyhow::Result<f64> {
+    let page = cluster.gateways[0].daemon.metrics().await?;
+    metrics::sum(&page, &format!("ullage_gateway_{name}"), "").context("no such metric")
+}
+
+/// Checks that no copy was sent twice, and that none crossed a vendor's uplink.
+async fn check_sent_once(cluster: &Cluster) -> anyhow::Result<()> {
+    let sent = gateway_metric(cluster, "uplink_bytes_total").await?;
+    let stored = gateway_metric(cluster, "sent_bytes_total").await?;
+    ensure!((sent - stored).abs() < 1.0, "{sent} bytes were sent for copies of {stored} bytes");
+    ensure!(gateway_metric(cluster, "copies_resent_total").await? < 1.0);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_chunk_that_takes_seventeen_seconds_is_sent_once_to_each_vendor() -> anyhow::Result<()> {
+    let test = "a_chunk_that_takes_seventeen_seconds_is_sent_once_to_each_vendor";
+    let Some(cluster) = start(test, [Some(Line::mbit(2, 1, 100)); 3], 2).await? else {
+        return Ok(());
+    };
+    put(&cluster, 1, 4 * MIB).await?;
+    check_sent_once(&cluster).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_copy_is_shown_as_missing_and_made_by_repair() -> anyhow::Result<()> {
+    let test = "a_slow_copy_is_shown_as_missing_and_made_by_repair";
+    let Some(cluster) = start(test, [None, None, Some(Line::mbit(2, 1, 100))], 3).await? else {
+        return Ok(());
+    };
+    let admin = cluster.admin(0);
+    admin.run(&["repair", "pause"])?;
+    put(&cluster, 1, 4 * MIB).await?;
+    ensure!(gateway_metric(&cluster, "copies_abandoned_total").await? > 0.0);
+    ensure!(gateway_metric(&cluster, "copies_resent_total").await? < 1.0);
+    settle::until(TIMEOUT, async || {
+        let status = admin.status()?;
+        ensure!(status.chunks.is_some_and(|chunks| chunks.degraded == 1), "{status:?}");
+        ensure!(status.finding("data_under_replicated").is_some(), "{status:?}");
+        Ok(())
+    })
+    .await?;
+    admin.run(&["repair", "resume"])?;
+    admin.wait_until_well(TIMEOUT).await?;
+    settle::until(TIMEOUT, async || admin.compare_local_fats()).await?;
+    cluster.s3(0).check(BUCKET, "0", Content::new(1, "0", 4 * MIB)).await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "temporary measurement"]
+async fn measure() -> anyhow::Result<()> {
+    let spec = std::env::var("W_LINE")?;
+    let n: Vec<u64> = spec.split(',').map(|it| it.parse().unwrap_or(0)).collect();
+    let line = (n[0] > 0).then(|| Line::mbit(n[0], n[1], n[2]));
+    let cluster = start("measure", [line; 3], n[3] as u32).await?.context("skipped")?;
+    let began = std::time::Instant::now();
+    put(&cluster, 4, 8 * MIB).await?;
+    println!("MEASURE {spec}: {:?}", began.elapsed());
+    for name in ["uplink_bytes_total", "sent_bytes_total", "chunks_short_total", "copies_resent_total"] {
+        println!("MEASURE {name} {}", gateway_metric(&cluster, name).await?);
+    }
+    if line.is_none() {
+        cluster.agents[0].pause()?;
+        for _ in 0..3 {
+            let began = std::time::Instant::now();
+            put(&cluster, 4, MIB).await?;
+            println!("MEASURE frozen {:?}", began.elapsed());
+        }
+        cluster.agents[0].resume()?;
+    }
+    Ok(())
+}
