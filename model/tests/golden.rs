@@ -40,6 +40,8 @@ mod move_controls;
 mod namespace;
 #[path = "golden/outbox.rs"]
 mod outbox;
+#[path = "golden/owner.rs"]
+mod owner;
 #[path = "golden/past.rs"]
 mod past;
 #[path = "golden/reports.rs"]

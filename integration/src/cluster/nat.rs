@@ -3,7 +3,7 @@
 //! The host's private address is in the same /24 as the rest of the test network, but the router lets only the test process
 //! reach it. The test can therefore poll the host's health and metrics, while no service of the cluster can connect to it.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -64,6 +64,19 @@ impl Nat {
         self.address("del", *public)?;
         *public = new;
         self.expire_mappings()
+    }
+
+    /// Forwards a TCP port of the public address to the same port at `host`.
+    ///
+    /// # Errors
+    /// If `nft` fails.
+    pub fn forward_port(&self, host: SocketAddr) -> anyhow::Result<()> {
+        let (ip, port) = (host.ip(), host.port());
+        self.nft(&format!(
+            "add chain ip home forwarded {{ type nat hook prerouting priority dstnat; }}
+             add rule ip home forwarded iifname \"eth0\" ip daddr != {ip} tcp dport {port} dnat to {ip}
+             add rule ip home through ct status dnat accept\n"
+        ))
     }
 
     /// Forgets all mappings at once, as a router does when it restarts. Open connections go silent: neither end is notified.

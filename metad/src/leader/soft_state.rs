@@ -179,6 +179,12 @@ impl SoftState {
         lock(&self.vendors).get(&vendor).cloned()
     }
 
+    /// As [`SoftState::vendor`], but `None` if the vendor has only registered and has reported no device yet.
+    #[must_use]
+    pub fn last_heartbeat(&self, vendor: VendorId) -> Option<Seen> {
+        self.vendor(vendor).filter(|seen| !seen.free.is_empty())
+    }
+
     /// The last scrub report of each vendor whose release sends one.
     #[must_use]
     pub fn scrub_reports(&self) -> Vec<(VendorId, ScrubReport)> {

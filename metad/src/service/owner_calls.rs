@@ -43,7 +43,7 @@ impl Metad {
         row: VendorRow,
     ) -> Result<OwnStatus, StoreError> {
         let vendor = row.vendor;
-        let seen = leadership.soft.vendor(vendor);
+        let seen = leadership.soft.last_heartbeat(vendor);
         let mut space = OwnSpace::default();
         for (class, room) in query::rooms(rows, vendor)? {
             let unused = room.capacity.saturating_sub(room.used + room.erasing);
@@ -64,7 +64,7 @@ impl Metad {
             state: row.state,
             gateways_accept_vendors: !ports.addresses.is_empty(),
             space,
-            traffic: None,
+            traffic: seen.map(|seen| seen.traffic),
             audits: query::standing(rows, vendor)?.audits,
             availability: query::availability(rows, vendor)?,
             probation_audits_left: None,

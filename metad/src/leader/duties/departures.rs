@@ -26,7 +26,7 @@ impl Duty for Departures {
         for row in departure::pending(&rows)? {
             let vendor = row.vendor;
             // After a restore, a quarantined copy may be the last one of its chunk. Only heartbeats report them.
-            let may_keep_quarantined = match turn.leadership.soft.vendor(vendor) {
+            let may_keep_quarantined = match turn.leadership.soft.last_heartbeat(vendor) {
                 Some(seen) => seen.quarantined.copies > 0,
                 None => row.state != VendorState::Dead,
             };

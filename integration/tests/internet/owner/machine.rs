@@ -1,0 +1,115 @@
+//! The machine of a disk's owner, on which `ullage vendor` runs.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context as _, ensure};
+use serde_json::Value;
+use tempfile::TempDir;
+use ullage_integration::cluster::Host;
+use ullage_integration::daemon::{Daemon, binary, output_within, ready_deadline};
+use ullage_integration::settle;
+
+/// The exit status of an agent whose vendor is no longer a member.
+const REMOVED: i32 = 77;
+
+pub struct Machine {
+    pub host: Host,
+    /// The agent that was started last.
+    pub agent: Daemon,
+    /// The DIRECTORY of the commands.
+    pub disk: String,
+    processes: u32,
+    home: TempDir,
+}
+
+impl Machine {
+    pub fn new(host: Host) -> anyhow::Result<Self> {
+        let home = tempfile::Builder::new().prefix("ullage-owner-").tempdir()?;
+        Ok(Self {
+            agent: Daemon::new("agent".to_owned(), home.path().join("log"), host.at(0)),
+            disk: home.path().join("disk").display().to_string(),
+            host,
+            processes: 0,
+            home,
+        })
+    }
+
+    pub fn file(&self, name: &str) -> PathBuf {
+        self.home.path().join(name)
+    }
+
+    pub fn command(&self, arguments: &[&str]) -> anyhow::Result<Command> {
+        let mut command = self.host.command(&binary()?);
+        command.arg("vendor").args(arguments);
+        Ok(command)
+    }
+
+    /// Starts `command` in the background, with a log of its own.
+    pub fn spawn(&mut self, command: Command) -> anyhow::Result<Daemon> {
+        self.processes += 1;
+        let name = format!("process-{}", self.processes);
+        let mut process = Daemon::new(name.clone(), self.file(&name), self.host.at(0));
+        process.spawn(command)?;
+        Ok(process)
+    }
+
+    /// Starts the agent with `command`, and returns its output once it offers its space.
+    pub async fn start_with(&mut self, command: Command) -> anyhow::Result<String> {
+        self.agent = self.spawn(command)?;
+        Self::wait_for(&self.agent, "Metrics:").await
+    }
+
+    pub async fn join(&mut self, token: &str, flags: &[&str]) -> anyhow::Result<String> {
+        let command = self.command(&[&["join", token, &self.disk], flags].concat())?;
+        self.start_with(command).await
+    }
+
+    pub fn start_leaving(&mut self) -> anyhow::Result<Daemon> {
+        let command = self.command(&["leave", &self.disk])?;
+        self.spawn(command)
+    }
+
+    /// Returns the output of `process` once it contains `text`.
+    pub async fn wait_for(process: &Daemon, text: &str) -> anyhow::Result<String> {
+        settle::until(settle::deadline(), async || {
+            let log = process.log()?;
+            ensure!(log.contains(text), "no {text:?} in:\n{log}");
+            Ok(log)
+        })
+        .await
+    }
+
+    /// Runs a command to its end, and checks its exit status and that it prints `text`.
+    pub fn expect(&self, arguments: &[&str], status: i32, text: &str) -> anyhow::Result<String> {
+        let output = output_within(&mut self.command(arguments)?, settle::deadline())?;
+        let printed = String::from_utf8([output.stdout, output.stderr].concat())?;
+        let is_expected = output.status.code() == Some(status) && printed.contains(text);
+        ensure!(is_expected, "{arguments:?} ended with {}:\n{printed}", output.status);
+        Ok(printed)
+    }
+
+    /// `status --json`, run inside the directory.
+    pub fn status(&self) -> anyhow::Result<Value> {
+        let mut command = self.command(&["status", "--json"])?;
+        let output = output_within(command.current_dir(Path::new(&self.disk)), ready_deadline())?;
+        serde_json::from_slice(&output.stdout).with_context(|| format!("{output:?}"))
+    }
+
+    pub async fn wait_for_status(&self, holds: impl Fn(&Value) -> bool) -> anyhow::Result<Value> {
+        settle::until(settle::deadline(), async || {
+            let status = self.status()?;
+            ensure!(holds(&status), "{status:#}");
+            Ok(status)
+        })
+        .await
+    }
+
+    /// Waits until the agent stops because its vendor was removed, and checks that it prints `text`.
+    pub async fn expect_removal(&mut self, text: &str) -> anyhow::Result<()> {
+        let status = self.agent.wait_exit(settle::deadline()).await?;
+        let log = self.agent.log()?;
+        ensure!(status.code() == Some(REMOVED) && log.contains(text), "{status}:\n{log}");
+        self.expect(&["run", &self.disk], REMOVED, text).map(drop)
+    }
+}

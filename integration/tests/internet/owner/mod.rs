@@ -1,0 +1,282 @@
+//! `ullage vendor`: what the owner of a disk does with only a join token.
+
+mod machine;
+
+use anyhow::{Context as _, ensure};
+use machine::Machine;
+use serde_json::{Value, json};
+use ullage_integration::clients::skip;
+use ullage_integration::cluster::{AgentPlan, Cluster, Placement, Plan};
+use ullage_integration::content::Content;
+use ullage_integration::daemon::binary;
+use ullage_integration::http1::Body;
+use ullage_integration::settle;
+
+const BUCKET: &str = "owner";
+const KEYS: [&str; 3] = ["a", "b", "c"];
+/// High enough that a megabyte earns something within a second.
+const PRICE: &str = "1000000000000000";
+
+fn content(key: &str) -> Content {
+    Content::new(1, key, 300_000)
+}
+
+/// A cluster with one ordinary vendor.
+fn plan() -> Plan {
+    Plan {
+        metads: 1,
+        gateways: 1,
+        agents: vec![AgentPlan::default()],
+        copies: 1,
+        ..Plan::default()
+    }
+}
+
+/// Stores the objects with two copies, which puts one on `machine` while there is only one other vendor.
+async fn store(cluster: &Cluster, machine: &Machine) -> anyhow::Result<Value> {
+    cluster.admin(0).run(&["class", "set", "STANDARD", "--copies", "2"])?;
+    let s3 = cluster.s3(0);
+    s3.create_bucket(BUCKET).await?;
+    for key in KEYS {
+        let put = async || s3.put(BUCKET, key, Body::Content(content(key))).await;
+        settle::until(settle::deadline(), put).await?;
+    }
+    machine
+        .wait_for_status(|status| {
+            status["space"]["used_bytes"].as_u64() >= Some(900_000)
+                && status["traffic"]["received_bytes"].as_u64() >= Some(900_000)
+                && status["state"] == "online"
+                && status["problems"] == json!([])
+        })
+        .await
+}
+
+async fn read(cluster: &Cluster) -> anyhow::Result<()> {
+    for key in KEYS {
+        let get = async || cluster.s3(0).check(BUCKET, key, content(key)).await;
+        settle::until(settle::deadline(), get).await?;
+    }
+    Ok(())
+}
+
+async fn add_vendor(cluster: &mut Cluster) -> anyhow::Result<usize> {
+    let index = cluster.add_agent(&AgentPlan::default())?;
+    cluster.agents[index].restart().await?;
+    Ok(index)
+}
+
+fn has_problem(status: &Value, code: &str) -> bool {
+    let mut problems = status["problems"].as_array().into_iter().flatten();
+    problems.any(|problem| problem["code"] == code)
+}
+
+/// Runs `leave` to its end.
+async fn leave(cluster: &Cluster, machine: &mut Machine) -> anyhow::Result<()> {
+    machine.expect(&["leave", &machine.disk], 0, "You can switch this machine off and delete")?;
+    machine.expect_removal("has left the cluster").await?;
+    cluster.admin(0).wait_until_healthy(settle::deadline()).await?;
+    read(cluster).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_owner_joins_resumes_and_leaves() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(Plan { metads: 3, ..plan() }).await?;
+    // On loopback, each test has addresses of its own, so the agents must not listen on all of them.
+    let host = cluster.agents[0].host.clone();
+    let listen = host.at(9340).to_string();
+    let mut machine = Machine::new(host)?;
+    let token = fail_to_join(&cluster, &machine, &listen)?;
+
+    let token_file = machine.file("token");
+    std::fs::write(&token_file, &token)?;
+    let flags = ["--listen", &listen, "--price", PRICE, "--capacity", "2GiB", "--monthly-traffic", "1TB"];
+    let printed = machine.join(&token_file.to_string_lossy(), &flags).await?;
+    ensure!(printed.contains(&format!("reachable at {listen}")), "{printed}");
+    let status = store(&cluster, &machine).await?;
+    let name = status["name"].as_str().context("no name")?;
+    ensure!(!status.to_string().contains("vendor-1"), "{status:#}");
+    machine.expect(&["status", &machine.disk], 0, "931 GiB per month")?;
+    machine.expect(&["run", &machine.disk], 1, "already running")?;
+    let other_disk = machine.file("other").display().to_string();
+    machine.expect(&["join", &token, &other_disk, "--listen", &listen], 1, "already used")?;
+
+    join_unreachable_and_get_revoked(&cluster, name).await?;
+
+    machine.agent.kill()?;
+    let status = machine.status()?;
+    ensure!(status["current"] == true && has_problem(&status, "agent_stopped"), "{status:#}");
+    let printed = machine.join(&token, &[]).await?;
+    ensure!(printed.contains(&format!("reachable at {listen}")), "{printed}");
+    let is_remembered = |status: &Value| {
+        status["name"] == name
+            && status["traffic"]["monthly_limit_bytes"] == 1_000_000_000_000_u64
+            && status["earnings"]["total_micro"].as_u64() > Some(0)
+    };
+    machine.wait_for_status(is_remembered).await?;
+
+    leave_with_obstacles(&mut cluster, &mut machine, name).await?;
+    leave(&cluster, &mut machine).await?;
+    let status = machine.status()?;
+    ensure!(status["state"] == "left" && status["problems"] == json!([]), "{status:#}");
+    let accounts = cluster.admin(0).run(&["--json", "settlement"])?;
+    let accounts: Vec<Value> = serde_json::from_str(&accounts)?;
+    let own = accounts.iter().filter(|account| account["name"] == name);
+    let owed: u64 = own.filter_map(|account| account["amount_micro"].as_u64()).sum();
+    ensure!(owed > 0 && status["earnings"]["total_micro"] == owed, "{accounts:?}\n{status:#}");
+
+    let unused_token = cluster.admin(0).invite_vendor()?;
+    cluster.kill_all()?;
+    let mut late = machine.spawn(machine.command(&["join", &unused_token, &other_disk, "--listen", &listen])?)?;
+    let printed = machine.expect(&["status", &machine.disk], 1, "These figures are from")?;
+    ensure!(printed.contains(&format!("{name}: left")), "{printed}");
+    Machine::wait_for(&late, "cannot reach the cluster's metadata service").await?;
+    ensure!(late.wait_exit(settle::deadline()).await?.code() == Some(1));
+    Ok(())
+}
+
+/// Returns a token that has survived several failed attempts.
+fn fail_to_join(cluster: &Cluster, machine: &Machine, listen: &str) -> anyhow::Result<String> {
+    let admin = cluster.admin(0);
+    let invited = admin.output(&["invite", "vendor"])?;
+    let token = String::from_utf8(invited.stdout)?.trim().to_owned();
+    let advice = String::from_utf8(invited.stderr)?;
+    ensure!(advice.contains(&format!("ullage vendor join {token} DIRECTORY")), "{advice}");
+
+    let join = |token: &str, directory: &str, flags: &[&str], status, text| {
+        let arguments = [&["join", token, directory, "--listen", listen], flags].concat();
+        machine.expect(&arguments, status, text)
+    };
+    let (photo, scratch) = (machine.file("photo"), machine.file("scratch").display().to_string());
+    std::fs::write(&photo, "mine")?;
+    join(&token, &machine.file("").to_string_lossy(), &[], 2, "is not empty")?;
+    join(&token, &photo.join("below").to_string_lossy(), &[], 2, "cannot use")?;
+    join(&token[..token.len() - 2], &scratch, &[], 2, "not a join token")?;
+    join(&token, &scratch, &["--capacity", "1KB"], 2, "capacity")?;
+    join(&token, &scratch, &["--name", "vendor-1"], 1, "the name vendor-1 is taken")?;
+    let expired = admin.run(&["invite", "vendor", "--life", "1ms"])?;
+    // Under a name that is taken, the attempt cannot succeed while cluster time has not passed the expiry.
+    let attempt = || join(expired.trim(), &scratch, &["--name", "vendor-1"], 1, "has expired");
+    (0..100).find_map(|_| attempt().ok()).context("the token did not expire")?;
+    machine.expect(&["status", &machine.disk], 2, "is not a vendor's directory")?;
+    Ok(token)
+}
+
+/// A second vendor with the same host name reads its token from standard input, and advertises a closed port.
+async fn join_unreachable_and_get_revoked(cluster: &Cluster, taken_name: &str) -> anyhow::Result<()> {
+    let mut machine = Machine::new(cluster.agents[0].host.clone())?;
+    std::fs::write(machine.file("token"), cluster.admin(0).invite_vendor()?)?;
+    let [listen, closed] = [9342, 9343].map(|port| machine.host.at(port).to_string());
+    let mut command = machine.host.command("sh".as_ref());
+    command.args(["-c", r#"exec "$@" < "$0""#]).arg(machine.file("token")).arg(binary()?);
+    command.args(["vendor", "join", "-", &machine.disk, "--listen", &listen, "--advertise", &closed]);
+    let printed = machine.start_with(command).await?;
+    let reason = format!("outbound-only, because no gateway can connect to {closed}");
+    ensure!(printed.contains(&reason) && printed.contains("`vendor_listen`"), "{printed}");
+    let status = machine.status()?;
+    let name = status["name"].as_str().context("no name")?;
+    ensure!(name.starts_with(&format!("{taken_name}-")), "{status:#}");
+    ensure!(has_problem(&status, "no_gateway_port"), "{status:#}");
+    cluster.admin(0).run(&["vendor", "revoke", name])?;
+    machine.expect_removal("was revoked by the cluster's operator").await
+}
+
+/// Ends with the departure under way, and nothing in its way.
+async fn leave_with_obstacles(cluster: &mut Cluster, machine: &mut Machine, name: &str) -> anyhow::Result<()> {
+    let admin = cluster.admin(0);
+    let disk = machine.disk.clone();
+    let cancel = ["leave", &disk, "--cancel"];
+    cluster.wait_for_vendors(2).await?;
+    let mut leaving = machine.start_leaving()?;
+    Machine::wait_for(&leaving, "no other vendor can take the copies").await?;
+    let status = admin.status()?;
+    let finding = status.finding("vendor_leaving");
+    ensure!(finding.is_some_and(|it| it.cause.contains("cannot do without it")), "{status:?}");
+    machine.expect(&cancel, 0, "stays in the cluster")?;
+    Machine::wait_for(&leaving, "leaving was cancelled").await?;
+    leaving.kill()?;
+
+    admin.run(&["repair", "pause"])?;
+    let mut leaving = machine.start_leaving()?;
+    add_vendor(cluster).await?;
+    Machine::wait_for(&leaving, "the operator has paused").await?;
+    leaving.kill()?;
+    admin.run(&["vendor", "drain", name])?;
+    machine.expect(&cancel, 1, "Only the operator can stop that")?;
+    let status = machine.status()?;
+    ensure!(status["draining"] == true && status["leaving"] == false, "{status:#}");
+
+    machine.agent.kill()?;
+    admin.run(&["vendor", "cancel", name])?;
+    let mut leaving = machine.start_leaving()?;
+    Machine::wait_for(&leaving, "the agent is not running").await?;
+    leaving.kill()?;
+    machine.start_with(machine.command(&["run", &disk])?).await?;
+    admin.run(&["repair", "resume"]).map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_owner_behind_nat_needs_no_settings() -> anyhow::Result<()> {
+    if let Some(reason) = Placement::Namespaces.unavailable() {
+        skip("an_owner_behind_nat_needs_no_settings", &reason);
+        return Ok(());
+    }
+    let mut cluster = Cluster::start(Plan {
+        placement: Placement::Namespaces,
+        vendor_port: true,
+        ..plan()
+    })
+    .await?;
+    let admin = cluster.admin(0);
+
+    // This machine has a forwarded port. Its price keeps data away from it while its address changes.
+    admin.run(&["class", "set", "STANDARD", "--max-price", "1"])?;
+    let mut forwarded = Machine::new(cluster.add_host(None, true)?)?;
+    let mut home = Machine::new(cluster.add_host(None, true)?)?;
+    let router = forwarded.host.clone();
+    router.nat()?.forward_port(router.at(9320))?;
+    let tokens = [admin.invite_vendor()?, admin.invite_vendor()?];
+    let (printed, printed_at_home) = tokio::try_join!(
+        forwarded.join(&tokens[0], &["--price", "2", "--name", "forwarded"]),
+        home.join(&tokens[1], &[]),
+    )?;
+    let public = router.nat()?.public_address();
+    ensure!(printed.contains(&format!("reachable at {public}:9320")), "{printed}");
+    let moved = cluster.unused_address()?;
+    router.nat()?.change_public_address(moved)?;
+
+    let public = home.host.nat()?.public_address();
+    let reason = format!("outbound-only, because no gateway can connect to {public}:9320");
+    ensure!(printed_at_home.contains(&reason), "{printed_at_home}");
+    store(&cluster, &home).await?;
+    home.expect(&["status", &home.disk], 0, &reason)?;
+    cluster.agents[0].kill()?;
+    read(&cluster).await.context("from behind the router")?;
+    cluster.agents[0].restart().await?;
+
+    // The replacement shares its host with an agent that has both default ports.
+    let mut neighbour = Machine::new(cluster.agents[0].host.clone())?;
+    let printed = neighbour.join(&admin.invite_vendor()?, &["--zone", "next-door"]).await?;
+    ensure!(printed.contains(&format!("reachable at {}", neighbour.host.at(9322))), "{printed}");
+    leave(&cluster, &mut home).await?;
+
+    Machine::wait_for(&forwarded.agent, &format!("reachable at {moved}:9320")).await?;
+    forwarded.wait_for_status(|status| status["problems"] == json!([])).await?;
+    forwarded.agent.stop().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revoked_vendor_agent_stops_with_its_own_exit_status() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(plan()).await?;
+    cluster.admin(0).run(&["vendor", "revoke", "vendor-1"])?;
+    let agent = &mut cluster.agents[0];
+    for is_running in [true, false] {
+        if !is_running {
+            agent.spawn()?;
+        }
+        let status = agent.daemon.wait_exit(settle::deadline()).await?;
+        let log = agent.daemon.log_tail();
+        let last = log.lines().last().unwrap_or_default();
+        ensure!(status.code() == Some(77) && last.contains("removed from the cluster"), "{status}:\n{log}");
+    }
+    Ok(())
+}
