@@ -11,7 +11,7 @@ use crate::codec::versioned;
 use crate::fat::move_controls::{ControlChange, MOVE_CONTROLS_LEVEL, MoveKind};
 use crate::fat::query::ErasePermit;
 use crate::fat::rows::{
-    AuditOutcome, ClassRow, ClassRow1, ClassRow2, CopyPlace, CopyRow, ErasureReceipt, InlineRow, MemberRow,
+    AuditOutcome, ClassRow1, ClassRow2, ClassRow3, CopyPlace, CopyRow, ErasureReceipt, InlineRow, MemberRow,
     MoveReason, Selection, VendorState,
 };
 use crate::ids::{
@@ -291,8 +291,8 @@ pub enum Command {
         /// At most `limits::CHUNKS_PER_SURVEY`. Those that are not wanted are passed over.
         offered: Vec<OfferedCopy>,
     },
-    /// `SetClassRow` from format level 5 on.
-    SetClassBounds(ClassRow),
+    /// `SetClassRow` from format level 5 on. Keeps the stored limit per owner.
+    SetClassBounds(ClassRow3),
     /// `AddCopy` from format level 5 on: how the vendor was selected is remembered.
     AddSelectedCopy(AddCopy, Selection),
     /// As `AcknowledgeErased`, for copies of objects that users took back: what the vendor signed is kept for them.

@@ -135,7 +135,8 @@ fn transition<R: Read>(step: &mut Step<'_, R>, command: &Command) -> Result<Repl
         }
         Command::SetClassBounds(class) => {
             fat::class::check_bounds_level(step)?;
-            fat::class::set(step, class)
+            let row = fat::class::with_stored_owner_limit(step, class)?;
+            fat::class::set(step, &row)
         }
         Command::NoteAudit {
             vendor,

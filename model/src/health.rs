@@ -109,6 +109,8 @@ codes! {
     /// A vendor sends heartbeats, but gateways cannot connect to its advertised address or, if it is outbound-only, have
     /// no connection from it.
     VendorUnreachable = "vendor_unreachable", Warning, unhealthy: true;
+    /// A vendor is on probation, but audits are turned off, so its probation cannot end automatically.
+    ProbationStalled = "probation_stalled", Warning, unhealthy: false;
     /// A vendor failed repeated storage audits.
     VendorDistrusted = "vendor_distrusted", Warning, unhealthy: true;
     /// A vendor has raised its price, and the increase needs approval or was accepted automatically.

@@ -66,7 +66,7 @@ use ullage_model::command::{AddCopy, Command, Reply, SessionCommand};
 use ullage_model::fat::query::ErasePermit;
 use ullage_model::fat::rows::{
     BackupRow, ChunkCounts, ClassRow, ClassRow1, ClassRow2, ClusterRow, CopyPlace, CopyState, CountersRow,
-    EraseOrderRow, FoundedRow, Health, InlineRow, InviteRow, LeaseRow, LeaseState, LeaseVendorRow,
+    EraseOrderRow, FoundedRow, Health, InlineRow, InviteRow1, LeaseRow, LeaseState, LeaseVendorRow,
     Maintenance, MemberRow, MemberRow1, MoveNote, MoveReason, QuarantineRow, ReleaseItem, RoomRow, RoomRow1,
     SessionRow, SessionState, StoredChunk, StoredChunk2, SurveyRow, Sweep, UnhealthyRow, VendorPlan,
     VendorReleaseRow, VendorRow, VendorState,
@@ -154,7 +154,7 @@ fn system_rows() {
     check("left", &MemberRow1::from(&MemberRow { left, ..member }));
     check(
         "sample",
-        &InviteRow {
+        &InviteRow1 {
             expires: ClusterTime(86_400_000),
         },
     );

@@ -4,6 +4,7 @@
 use super::doctor::fault::Fault;
 use serde_json::Value;
 use ullage_model::fat::placement;
+use ullage_model::fat::trust::{Limit, Limits, Site};
 
 /// What a class lacks to have all its copies, if anything.
 pub(super) fn lacks(class: &Value, vendors: &[Value]) -> Option<Fault> {
@@ -46,13 +47,43 @@ pub(super) fn lacks(class: &Value, vendors: &[Value]) -> Option<Fault> {
             named.len()
         )
     } else {
-        return None;
+        return exceeds_limits(class, &able);
     };
     let remedy = format!(
         "start or invite more vendors (`ullage admin vendor list` shows who is there), or ask less: \
          `ullage admin class set {name}`"
     );
     Some(Fault { what, remedy })
+}
+
+/// The fault if the limit per owner or probation keeps `vendors` from holding all copies of `class`.
+fn exceeds_limits(class: &Value, vendors: &[&Value]) -> Option<Fault> {
+    let number = |name: &str| u32::try_from(class[name].as_u64()?).ok();
+    let (name, copies) = (class["name"].as_str()?, number("copies")?);
+    let mut sites = Vec::with_capacity(vendors.len());
+    for vendor in vendors {
+        sites.push(Site {
+            zone: None,
+            owner: vendor["owner"]
+                .as_str()
+                .filter(|_| vendor["owner_assigned"] == true),
+            on_probation: vendor["probation"].is_object(),
+        });
+    }
+    let limit = Limits::new(copies, number("max_copies_per_owner")).obstacle(&sites, copies as usize, 0)?;
+    let remedy = match limit {
+        Limit::Owner(_) => {
+            "assign owners with `ullage admin vendor set-owner`, or invite vendors of other owners with \
+             `ullage admin invite vendor --owner NAME`"
+        }
+        Limit::Probation => {
+            "add vendors that are not on probation, or end a probation with `ullage admin vendor probation NAME --end`"
+        }
+    };
+    Some(Fault {
+        what: format!("the vendors cannot hold all copies of class {name}: {limit}"),
+        remedy: remedy.to_owned(),
+    })
 }
 
 fn entries(value: &Value) -> &[Value] {

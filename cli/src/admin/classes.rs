@@ -13,7 +13,7 @@ use ullage_model::limits::CHUNK_BYTES_DEFAULT;
 use ullage_model::units;
 
 /// The fields of a class in JSON, with their flags.
-const FLAGS: [(&str, &str); 10] = [
+const FLAGS: [(&str, &str); 11] = [
     ("copies", "--copies"),
     ("least", "--least"),
     ("zones", "--zones"),
@@ -22,6 +22,7 @@ const FLAGS: [(&str, &str); 10] = [
     ("regions", "--regions"),
     ("max_latency_ms", "--max-latency"),
     ("min_availability", "--min-availability"),
+    ("max_copies_per_owner", "--max-copies-per-owner"),
     ("pieces", "--pieces"),
     ("chunk_bytes", "--chunk"),
 ];
@@ -44,6 +45,7 @@ pub(super) struct ClassUpdate {
     /// Remove these constraints, separated by commas. The write quorum (`least`) returns to more than half of the copies.
     #[arg(long, value_delimiter = ',', value_name = "CONSTRAINT", value_parser = [
         "least", "zones", "device-class", "max-price", "regions", "max-latency", "min-availability",
+        "max-copies-per-owner",
     ])]
     clear: Vec<String>,
 }
@@ -107,6 +109,9 @@ pub(super) struct Bounds {
     /// For how much of the last days a vendor must have been there, like 99.9%.
     #[arg(long, value_name = "SHARE", value_parser = share)]
     min_availability: Option<String>,
+    /// The most copies of a chunk at vendors of one owner. Vendors without an assigned owner count as one owner.
+    #[arg(long, value_name = "N")]
+    max_copies_per_owner: Option<u32>,
 }
 
 /// A share as it was written, if it is one.
@@ -126,6 +131,9 @@ impl Bounds {
         if let Some(share) = &self.min_availability {
             rule["min_availability"] = json!(share);
         }
+        if let Some(most) = self.max_copies_per_owner {
+            rule["max_copies_per_owner"] = json!(most);
+        }
     }
 }
 
@@ -138,17 +146,23 @@ pub(super) async fn set(client: &Client, rule: &ClassRule) -> anyhow::Result<Val
         "pieces": 1,
         "chunk_bytes": CHUNK_BYTES_DEFAULT,
     });
+    let classes = client.get("/v1/classes", &[]).await?;
+    let classes = classes.as_array().map(Vec::as_slice).unwrap_or_default();
+    // The gateway keeps this limit unless the request names it. Gateways that do not list the field reject it.
+    if classes
+        .iter()
+        .any(|class| class.get("max_copies_per_owner").is_some())
+    {
+        body["max_copies_per_owner"] = Value::Null;
+    }
     rule.settings.add_to(&mut body);
-    let before = client.get("/v1/classes", &[]).await;
     let answer = client.put(&format!("/v1/classes/{}", rule.name), &body).await?;
-    if let Ok(Value::Array(before)) = before {
-        match before.iter().find(|class| class["name"] == rule.name.as_str()) {
-            Some(before) => eprint!("{}", differences(before, &answer)),
-            None => eprintln!(
-                "{} is a new class: S3 clients name it as the storage class.",
-                rule.name
-            ),
-        }
+    match classes.iter().find(|class| class["name"] == rule.name.as_str()) {
+        Some(before) => eprint!("{}", differences(before, &answer)),
+        None => eprintln!(
+            "{} is a new class: S3 clients name it as the storage class.",
+            rule.name
+        ),
     }
     with_warnings(client, answer).await
 }

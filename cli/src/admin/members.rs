@@ -107,6 +107,13 @@ pub(super) struct Invitation {
     /// How long the token is good: 90m, 24h, 7d.
     #[arg(long, value_name = "TIME", default_value = "24h", value_parser = life)]
     life: Duration,
+    /// The vendor's owner, for placement and billing. It overrides the owner in the vendor's own settings.
+    #[arg(long, value_name = "NAME")]
+    owner: Option<String>,
+    /// Put the vendor on probation until it has passed this many audits [default: 100]. All vendors on probation together
+    /// hold at most one copy of a chunk.
+    #[arg(long, value_name = "AUDITS", num_args = 0..=1, default_missing_value = "100")]
+    probation: Option<u32>,
 }
 
 /// A time in which a token can be used at all.
@@ -175,7 +182,15 @@ async fn leave(client: &Client, named: &Named) -> anyhow::Result<bool> {
 
 pub(super) async fn invite(client: &Client, invitation: &Invitation) -> anyhow::Result<Value> {
     let life_ms = u64::try_from(invitation.life.as_millis()).unwrap_or(u64::MAX);
-    client.post("/v1/invitations", &json!({"life_ms": life_ms})).await
+    // Gateways of earlier releases reject fields that they do not know.
+    let mut body = json!({ "life_ms": life_ms });
+    if let Some(owner) = &invitation.owner {
+        body["owner"] = json!(owner);
+    }
+    if let Some(audits) = invitation.probation {
+        body["probation_audits"] = json!(audits);
+    }
+    client.post("/v1/invitations", &body).await
 }
 
 /// The token on standard output, so that it can go into a file as it is; what to do with it beside it.

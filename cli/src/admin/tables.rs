@@ -52,6 +52,8 @@ pub(super) fn table(command: &Command, answer: &Value) -> Table {
                 ("ERASING", "/room/erasing"),
                 ("QUARANTINED", "/quarantined_bytes"),
                 ("LIMITS", "/limits"),
+                ("OWNER", "/owner"),
+                ("PROBATION", "/probation"),
             ],
         ),
         Command::Vendor(VendorCommand::Scrub { .. }) => super::scrub::table(answer),
@@ -102,6 +104,7 @@ pub(super) fn table(command: &Command, answer: &Value) -> Table {
                 ("REGIONS", "/regions"),
                 ("MAX ms", "/max_latency_ms"),
                 ("MIN THERE", "/min_availability"),
+                ("MAX PER OWNER", "/max_copies_per_owner"),
                 ("PIECES", "/pieces"),
                 ("CHUNK", "/chunk_bytes"),
             ],
@@ -231,6 +234,8 @@ pub(super) fn table(command: &Command, answer: &Value) -> Table {
             | VendorCommand::CheckEmpty { .. }
             | VendorCommand::ApprovePrice { .. }
             | VendorCommand::PriceApproval { .. }
+            | VendorCommand::SetOwner { .. }
+            | VendorCommand::Probation { .. }
             | VendorCommand::EraseQuarantined { .. },
         )
         | Command::Key(KeyCommand::Delete { .. }) => Table::facts(answer),

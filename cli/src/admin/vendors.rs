@@ -97,6 +97,28 @@ pub(super) enum VendorCommand {
         #[arg(value_parser = ["required", "automatic"])]
         mode: Option<String>,
     },
+    /// Assign a vendor's owner. It overrides the vendor's own claim, and copies move if a class limits copies per owner.
+    SetOwner {
+        /// Its name or number.
+        vendor: String,
+        /// The owner's name.
+        #[arg(required_unless_present = "clear")]
+        owner: Option<String>,
+        /// Withdraw the assignment.
+        #[arg(long, conflicts_with = "owner")]
+        clear: bool,
+    },
+    /// Start or end a vendor's probation. All vendors on probation together hold at most one copy of a chunk.
+    Probation {
+        /// Its name or number.
+        vendor: String,
+        /// Start a probation, which ends when the vendor has passed this many more audits.
+        #[arg(long, value_name = "N", required_unless_present = "end")]
+        audits: Option<u32>,
+        /// End the probation now.
+        #[arg(long, conflicts_with = "audits")]
+        end: bool,
+    },
     /// The copies that a vendor says it holds: its local FAT.
     LocalFat {
         /// Its name or number.
@@ -154,6 +176,12 @@ pub(super) async fn ask(client: &Client, command: &VendorCommand) -> anyhow::Res
         }
         VendorCommand::ApprovePrice { vendor, price } => {
             tell(client, vendor, "approve-price", &json!({ "price": price })).await
+        }
+        VendorCommand::SetOwner { vendor, owner, .. } => {
+            tell(client, vendor, "owner", &json!({ "owner": owner })).await
+        }
+        VendorCommand::Probation { vendor, audits, .. } => {
+            tell(client, vendor, "probation", &json!({ "audits": audits })).await
         }
         VendorCommand::PriceApproval { mode: None } => client.get("/v1/price-approval", &[]).await,
         VendorCommand::PriceApproval { mode: Some(mode) } => {
@@ -269,6 +297,18 @@ pub(super) fn shown(vendors: &Value, all: bool) -> Value {
             row["price"] = json!(format!("{} (requests {requested})", row["price"]));
         } else if let Some(previous) = row["previous_price"].as_u64() {
             row["price"] = json!(format!("{} (was {previous})", row["price"]));
+        }
+        if let Some(owner) = row["owner"].as_str().filter(|owner| !owner.is_empty()) {
+            let source = if row["owner_assigned"] == true {
+                "assigned"
+            } else {
+                "claimed"
+            };
+            row["owner"] = json!(format!("{owner} ({source})"));
+        }
+        if row["probation"].is_object() {
+            let (passed, required) = (&row["probation"]["passed"], &row["probation"]["required"]);
+            row["probation"] = json!(format!("{passed}/{required}"));
         }
         row["limits"] = json!(super::vendor_limits::in_table(&row));
         row

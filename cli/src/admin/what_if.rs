@@ -59,6 +59,10 @@ pub(super) async fn ask(client: &Client, asked: &WhatIf) -> anyhow::Result<Value
             "min_availability",
             bounds["min_availability"].as_str().map(str::to_owned),
         ),
+        (
+            "max_copies_per_owner",
+            number(bounds["max_copies_per_owner"].as_u64()),
+        ),
         ("rate", asked.rate.clone()),
     ];
     let said: Vec<(&str, &str)> = said

@@ -33,6 +33,7 @@ use ullage_model::command::{Reply, SessionCommand};
 use ullage_model::fat::class::{BUILT_IN, BUILT_IN_LEVEL, built_in};
 use ullage_model::fat::cluster::STANDARD;
 use ullage_model::fat::rows::{ClassRow, InlineRow, VendorState};
+use ullage_model::fat::trust::Site;
 use ullage_model::ids::{BlobId, ClusterId, Epoch, LeaseId, SessionId, VendorId};
 use ullage_model::namespace::rows::WrappedKey;
 use ullage_model::rejection::Rejection;
@@ -122,6 +123,13 @@ impl View {
     #[must_use]
     pub fn by_rule(&self, class: &ClassRow) -> Option<&ByRule> {
         self.by_rules.get(class, &self.vendors)
+    }
+
+    /// The failure domains of those of `vendors` that are known.
+    #[must_use]
+    pub fn sites<'a>(&self, vendors: impl IntoIterator<Item = &'a VendorId>) -> Vec<Site<'_>> {
+        let known = vendors.into_iter().filter_map(|vendor| self.vendors.get(vendor));
+        known.map(|info| self.trust.site(&info.row)).collect()
     }
 
     /// All vendors with their states.

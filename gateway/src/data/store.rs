@@ -71,6 +71,7 @@ pub mod reports;
 mod reservations;
 mod tagging;
 mod tenant_limits;
+mod trust;
 mod versions;
 
 pub use checkout::{AskedAgain, Offer};

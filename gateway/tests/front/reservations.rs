@@ -262,7 +262,10 @@ async fn vendors_that_are_too_far_for_the_class_keep_nothing() {
             ..Bounds::default()
         },
     };
-    assert_eq!(gateway.metad.command(&Command::SetClassBounds(near)), Reply::Done);
+    assert_eq!(
+        gateway.metad.command(&Command::SetClassBounds((&near).into())),
+        Reply::Done
+    );
     // The gateway hears of the class, and how far vendors are, in its own time.
     let began = Instant::now();
     let id = loop {

@@ -6,6 +6,7 @@ use crate::leader::leadership::Leadership;
 use crate::service::DEFAULT_CLASS;
 use ullage_model::fat::choice::{self, LeftOut, Outlook};
 use ullage_model::fat::rows::{ClassRow, VendorState};
+use ullage_model::fat::trust::Limit;
 use ullage_model::fat::{placement, query};
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::store::{Read, StoreError};
@@ -41,7 +42,7 @@ fn evaluate(class: &ClassRow, outlook: &Outlook) -> Option<Finding> {
     let (name, zones) = (&class.name, placement::least_zones(class));
     let (code, effect) = if !outlook.is_writable {
         (Code::ClassUnwritable, "cannot be written")
-    } else if outlook.vendors < class.copies as usize || outlook.zones < zones {
+    } else if outlook.vendors < class.copies as usize || outlook.zones < zones || outlook.limit.is_some() {
         (Code::ClassDegraded, "is written with reduced redundancy")
     } else {
         return None;
@@ -54,16 +55,31 @@ fn evaluate(class: &ClassRow, outlook: &Outlook) -> Option<Finding> {
             count(in_zones as u64, "zone")
         ),
     };
-    let cause = format!(
+    let mut cause = format!(
         "class {name} {effect}: it needs {}, and {} can accept its data{}",
         spread(class.copies.into(), zones),
         spread(outlook.vendors as u64, outlook.zones),
         excluded(&outlook.left_out),
     );
-    let next_step = format!(
-        "Bring vendors back, free space, or add vendors that suit the class (`ullage admin invite vendor`). Otherwise \
-         relax the class with `ullage admin class update {name}`."
-    );
+    if let Some(limit) = outlook.limit {
+        cause = format!("{cause}, but {limit}");
+    }
+    let next_step = match outlook.limit {
+        Some(Limit::Owner(_)) => format!(
+            "Bring vendors of other owners back, invite some (`ullage admin invite vendor --owner NAME`), or assign owners \
+             with `ullage admin vendor set-owner`. Otherwise raise the limit with `ullage admin class update {name} \
+             --max-copies-per-owner N`."
+        ),
+        Some(Limit::Probation) => {
+            "Bring back or add vendors that are not on probation, or end a probation with \
+            `ullage admin vendor probation NAME --end`."
+                .to_owned()
+        }
+        None => format!(
+            "Bring vendors back, free space, or add vendors that suit the class (`ullage admin invite vendor`). Otherwise \
+             relax the class with `ullage admin class update {name}`."
+        ),
+    };
     Some(Finding::new(code, Subject::Class(name.clone()), cause, next_step))
 }
 
@@ -141,6 +157,7 @@ mod tests {
             is_writable,
             vendors,
             zones,
+            limit: None,
             left_out: LeftOut {
                 full: 2,
                 ..LeftOut::default()

@@ -5,6 +5,7 @@ mod keep_free;
 mod outbound;
 mod paused;
 mod prices;
+mod probation;
 
 mod classes;
 mod data;
@@ -82,6 +83,7 @@ impl Metad {
         keep_free::check(&inputs, &mut findings);
         paused::check(&inputs, &mut findings)?;
         prices::check(&inputs, &mut findings)?;
+        probation::check(&inputs, &mut findings)?;
         findings.sort_by_key(|finding| Reverse((finding.severity, finding.unhealthy)));
         Ok(HealthReport { findings, unreadable })
     }

@@ -1,5 +1,6 @@
 //! What vendor agents call: registration, heartbeats with commands in the replies, judgement of copies.
 
+use super::directory::directory_for;
 use super::member_calls::is_signed;
 use super::{Metad, unavailable};
 use crate::leader::leadership::Leadership;
@@ -26,6 +27,7 @@ use ullage_model::wire::audit::ORDERS_MAX;
 use ullage_model::wire::chunk::{PublicKey, Signature};
 use ullage_model::wire::metad::MetadError;
 use ullage_model::wire::scrub::DAMAGED_PER_ORDER;
+use ullage_model::wire::traffic::TrafficReport;
 use ullage_model::wire::upkeep::{CompareReply, CompareRequest};
 
 /// Leases whose close one reply asks to confirm.
@@ -148,7 +150,12 @@ impl Metad {
         }
         self.note_release(&row, heartbeat.release).await?;
         let (mut reply, busy) = self
-            .orders(&leadership, (vendor, is_short), heartbeat.directory)
+            .orders(
+                &leadership,
+                (&row, is_short),
+                &heartbeat.traffic,
+                heartbeat.directory,
+            )
             .await?;
         if heartbeat.leaving {
             reply.leave = Some(self.may_leave(&leadership, &row)?);
@@ -346,9 +353,11 @@ impl Metad {
     async fn orders(
         &self,
         leadership: &Leadership,
-        (vendor, is_short): (VendorId, bool),
+        (row, is_short): (&VendorRow, bool),
+        traffic: &TrafficReport,
         known: u64,
     ) -> Result<(HeartbeatReply, bool), MetadError> {
+        let vendor = row.vendor;
         let state = self.confirmed(leadership).await?;
         let rows = state.snapshot();
         let cluster_time = query::cluster_time(&rows).map_err(unavailable)?;
@@ -366,7 +375,8 @@ impl Metad {
         let close = query::leases_to_confirm(&rows, vendor, CLOSES_PER_REPLY).map_err(unavailable)?;
         // What waits for a device is not asked for more often.
         let busy = erase.len() == COPIES_PER_BATCH && !is_short || close.len() == CLOSES_PER_REPLY;
-        let directory = query::directory(&rows).map_err(unavailable)?;
+        let send = leadership.moves.orders(vendor);
+        let directory = directory_for(&rows, row, traffic, &send).map_err(unavailable)?;
         let reply = HeartbeatReply {
             epoch,
             term: leadership.term,
@@ -379,8 +389,8 @@ impl Metad {
             erase: erase.into_iter().map(|(_, copy)| copy).collect(),
             interval_ms: self.config().heartbeat_ms,
             leader: self.node(),
-            send: leadership.moves.orders(vendor),
             urgent: leadership.moves.urgent(vendor),
+            send,
             leave: None,
             quarantine_ends: query::quarantine_ends(&rows).map_err(unavailable)?,
             founded: query::life(&rows).map_err(unavailable)?.founded,

@@ -428,8 +428,9 @@ impl Gauges {
             .map(|(vendor, _)| vendor)
             .collect();
         vendors.retain(|(vendor, _)| !drained.contains(&vendor.vendor));
+        let trust = query::trust_rules(rows)?;
         for class in query::classes(rows)? {
-            let free = usable_room::class_free_bytes(&class, &vendors);
+            let free = usable_room::class_free_bytes(&class, &vendors, &trust);
             self.class_free
                 .with_label_values(&[&class.name])
                 .set(number(free));

@@ -164,7 +164,7 @@ impl Metad {
             inline: query::inline(&rows).map_err(unavailable)?,
             traffic: leadership.soft.traffic(TrafficReport::has_limits),
             format_level: level,
-            trust: Default::default(),
+            trust: query::trust_rules(&rows).map_err(unavailable)?,
         })
     }
 

@@ -104,7 +104,7 @@ impl Metad {
     /// Where the metadata nodes are reached.
     fn addresses(&self) -> Result<Vec<String>, MetadError> {
         let state = self.stale();
-        Ok(query::directory(&**state).map_err(unavailable)?.metad)
+        query::member_addresses(&**state).map_err(unavailable)
     }
 
     /// Tells the membership, or changes it as an operator asks; answers with the membership afterwards.

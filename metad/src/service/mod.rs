@@ -7,6 +7,7 @@ mod agent_calls;
 mod backups;
 mod collector;
 mod device_updates;
+mod directory;
 mod erasures;
 mod gateway_calls;
 mod joining;

@@ -67,7 +67,7 @@ impl Metad {
             traffic: seen.map(|seen| seen.traffic),
             audits: query::standing(rows, vendor)?.audits,
             availability: query::availability(rows, vendor)?,
-            probation_audits_left: None,
+            probation_audits_left: query::probation(rows, vendor)?.map(|it| (it.required - it.passed).into()),
             is_draining: query::vendor_plan(rows, vendor)?.drain.is_some(),
             departure,
             obstacle,

@@ -78,6 +78,10 @@ impl Metad {
         if let Some(pending) = increase.filter(|increase| increase.state == IncreaseState::Pending) {
             registered.price = pending.requested;
         }
+        let trust = query::vendor_trust(&**self.stale(), row.vendor).map_err(unavailable)?;
+        if trust.owner_assigned {
+            registered.owner.clone_from(&register.characteristics.owner);
+        }
         let is_same = row.name == register.name && registered == register.characteristics;
         Ok((is_same && self.awaits_check(leadership, &row)?).then_some(row.vendor))
     }

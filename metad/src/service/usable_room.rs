@@ -4,6 +4,7 @@
 use ullage_model::fat::query::VendorWithRooms;
 use ullage_model::fat::rows::{ClassRow, VendorState};
 use ullage_model::fat::{fits, placement};
+use ullage_model::wire::trust::TrustRules;
 
 /// Whether room of a vendor counts: one that is merely late, as in a restart, has not lost it.
 fn is_there(state: VendorState) -> bool {
@@ -11,7 +12,7 @@ fn is_there(state: VendorState) -> bool {
 }
 
 /// Plaintext bytes, in whole chunks, that still fit into `class` with all the copies it asks for, at `vendors`.
-pub(super) fn class_free_bytes(class: &ClassRow, vendors: &[VendorWithRooms]) -> u64 {
+pub(super) fn class_free_bytes(class: &ClassRow, vendors: &[VendorWithRooms], trust: &TrustRules) -> u64 {
     let mut spaces = Vec::new();
     for (vendor, rooms) in vendors {
         if !is_there(vendor.state) || placement::check_terms(class, vendor).is_err() {
@@ -21,7 +22,7 @@ pub(super) fn class_free_bytes(class: &ClassRow, vendors: &[VendorWithRooms]) ->
             .iter()
             .filter(|(device_class, _)| placement::check_devices(class, vendor, device_class).is_ok());
         let free = allowed.fold(0u64, |sum, (_, room)| sum.saturating_add(room.free()));
-        spaces.push((placement::zone(vendor), free));
+        spaces.push((trust.site(vendor), free));
     }
     let chunks = fits::room_per_copy(class, spaces.into_iter()) / fits::chunk_room(class);
     chunks.saturating_mul(class.chunk_bytes)
@@ -47,7 +48,7 @@ pub(super) fn repair_room_bytes(vendors: &[VendorWithRooms]) -> i64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{class_free_bytes, repair_room_bytes};
+    use super::{TrustRules, class_free_bytes, repair_room_bytes};
     use ullage_model::cluster_time::ClusterTime;
     use ullage_model::fat::query::VendorWithRooms;
     use ullage_model::fat::rows::{Bounds, ClassRow, RoomRow, VendorRow, VendorState};
@@ -104,7 +105,7 @@ mod tests {
     }
 
     fn chunks(class: &ClassRow, vendors: &[VendorWithRooms]) -> u64 {
-        class_free_bytes(class, vendors) / CHUNK
+        class_free_bytes(class, vendors, &TrustRules::default()) / CHUNK
     }
 
     #[test]

@@ -32,6 +32,8 @@ pub enum ClassChange {
     MaxLatencyMs(Option<u32>),
     /// In parts per million.
     MinAvailability(Option<u32>),
+    /// The most copies of a chunk at vendors of one owner.
+    MaxCopiesPerOwner(Option<u32>),
 }
 
 /// A built-in class without a definition gets one, starting from the rule of `STANDARD`.
@@ -54,6 +56,7 @@ pub(super) fn update<R: Read>(
             ClassChange::Regions(regions) => row.bounds.regions = regions,
             ClassChange::MaxLatencyMs(ms) => row.bounds.max_latency_ms = ms,
             ClassChange::MinAvailability(parts) => row.bounds.min_availability = parts,
+            ClassChange::MaxCopiesPerOwner(most) => row.bounds.max_copies_per_owner = most,
         }
     }
     row.least = least.unwrap_or(majority(row.copies));

@@ -9,6 +9,9 @@ pub mod prices;
 pub(crate) mod users;
 
 use crate::command::Reply;
+use crate::fat::class;
+use crate::fat::rows::ClassRow;
+use crate::fat::trust::{self, TrustCommand};
 use crate::ids::{UserId, VendorId};
 use crate::rejection::Rejection;
 use crate::step::{Step, Stop};
@@ -33,6 +36,10 @@ pub enum AdminCommand {
     DeleteClass(String),
     /// Deletes a user with its access keys, policies and group memberships.
     DeleteUser(UserId),
+    /// Creates a class or replaces its whole rule, including the limit per owner.
+    SetClass(Box<ClassRow>),
+    /// Changes how far a vendor is trusted.
+    Trust(TrustCommand),
 }
 
 /// Why an [`AdminCommand`] was rejected.
@@ -97,6 +104,8 @@ pub(crate) fn decide<R: Read>(step: &mut Step<'_, R>, command: &AdminCommand) ->
         AdminCommand::RequirePriceApproval(required) => prices::require_approval(step, *required),
         AdminCommand::UpdateClass(name, changes) => return class_update::update(step, name, changes),
         AdminCommand::DeleteClass(name) => return class_deletion::advance(step, name),
+        AdminCommand::SetClass(row) => return class::set(step, row),
+        AdminCommand::Trust(command) => return trust::decide(step, command),
         AdminCommand::DeleteUser(user) => users::delete(step, *user)?,
     }
     Ok(Reply::Done)
@@ -104,5 +113,6 @@ pub(crate) fn decide<R: Read>(step: &mut Step<'_, R>, command: &AdminCommand) ->
 
 pub(crate) fn check_invariants(rows: &impl Read) -> Result<(), StoreError> {
     prices::check_invariants(rows)?;
+    trust::check_invariants(rows)?;
     class_deletion::check_invariants(rows)
 }

@@ -60,7 +60,9 @@ pub(crate) fn lease<R: Read>(
     }
     // Room for further copies of chunks that are there may lie anywhere.
     if !session::is_mover(step, session)? {
-        placement::check_spread(&class, placement::fewest_copies(&class, step.level), &vendors)?;
+        let least = placement::fewest_copies(&class, step.level);
+        placement::check_spread(&class, least, &vendors)?;
+        placement::check_lease_limits(&class, least as usize, &query::sites(step, &vendors)?)?;
     }
     rooms.write(step);
     let lease = LeaseId(cluster::mint(step, |counters| &mut counters.lease)?);

@@ -11,7 +11,7 @@
 use crate::cluster_time::ClusterTime;
 use crate::command::Reply;
 use crate::fat::rows::{AuditOutcome, CopyPlace, CopyRow, CopyState, Owed, StandingRow};
-use crate::fat::{account, chunks, damage, keys, plan, query, vendor};
+use crate::fat::{account, chunks, damage, keys, plan, query, trust, vendor};
 use crate::ids::{CopyId, VendorId};
 use crate::rejection::Rejection;
 use crate::step::{ReadRows as _, Step, Stop};
@@ -95,6 +95,7 @@ pub fn note<R: Read>(
         standing.last_wrong = Some(now);
     }
     follow(step, vendor, standing)?;
+    trust::count_audit(step, vendor, outcome)?;
     if outcome == AuditOutcome::Wrong {
         damage::report(step, vendor, &[DamagedCopy { copy, lost: false }])?;
     }

@@ -3,6 +3,7 @@
 
 use crate::fat::placement::{self, Unfit};
 use crate::fat::rows::{ClassRow, ReservedRoom, RoomRow, VendorRow};
+use crate::fat::trust::{Limit, Limits, Site, TrustRow};
 use crate::fat::{query, reservation};
 use crate::ids::VendorId;
 use crate::limits::{COPIES_MAX, VENDORS_PER_LEASE};
@@ -104,6 +105,8 @@ pub enum Shortage {
         left_out: LeftOut,
         /// There would be enough if no vendor were stale or dead: it is not room that lacks.
         absence: bool,
+        /// The limit without which the vendors found would be enough.
+        limit: Option<Limit>,
     },
 }
 
@@ -129,12 +132,13 @@ impl fmt::Display for Shortage {
                 vendors,
                 zones,
                 left_out,
+                limit,
                 ..
             } => {
                 if self.is_of_absence() {
                     let away = count(left_out.silent, "vendor");
                     write!(f, "{away} away, too few left")?;
-                } else if *vendors < *least {
+                } else if *vendors < *least || limit.is_some() {
                     write!(f, "no room at {}", count(*least, "vendor"))?;
                 } else {
                     write!(f, "no room in {}", count(class.zones as usize, "zone"))?;
@@ -146,7 +150,8 @@ impl fmt::Display for Shortage {
                     wanted(class, *least_bytes)
                 )?;
                 write!(f, ": {}", count(*vendors, "vendor"))?;
-                write!(f, " in {} found, {left_out}", count(*zones, "zone"))
+                write!(f, " in {} found, {left_out}", count(*zones, "zone"))?;
+                limit.map_or(Ok(()), |limit| write!(f, "; {limit}"))
             }
         }
     }
@@ -213,6 +218,42 @@ struct Candidate {
     device_class: String,
     free: u64,
     rank: (Reverse<u64>, VendorId),
+    trust: TrustRow,
+}
+
+fn sites(candidates: &[Candidate]) -> Vec<Site<'_>> {
+    candidates.iter().map(|it| Site::new(&it.row, it.trust)).collect()
+}
+
+/// All vendors, by whether their space may be leased.
+#[derive(Debug, Default)]
+struct Eligible {
+    found: Vec<Candidate>,
+    left_out: LeftOut,
+    full: Vec<VendorRow>,
+    near_traffic_limit: Vec<VendorRow>,
+    offline: Vec<VendorRow>,
+    leaving: Vec<VendorRow>,
+}
+
+impl Eligible {
+    /// With how many copies writes may go on. Vendors that are away excuse the copies that they would have; vendors that are
+    /// full, near their traffic limits, or were never there, do not.
+    fn copies_needed(&self, rows: &impl Read, class: &ClassRow) -> Result<usize, StoreError> {
+        let (copies, limits) = (class.copies as usize, Limits::of(class));
+        let mut sites = sites(&self.found);
+        sites.extend(query::sites(
+            rows,
+            self.full.iter().chain(&self.near_traffic_limit),
+        )?);
+        let online = limits.capacity(&[], &sites);
+        sites.extend(query::sites(rows, self.offline.iter().chain(&self.leaving))?);
+        if online == copies || limits.capacity(&[], &sites) < copies {
+            return Ok(copies);
+        }
+        let level = query::cluster(rows)?.map_or(0, |row| row.format_level);
+        Ok(online.max(placement::fewest_copies(class, level) as usize))
+    }
 }
 
 /// Chooses the rows of a provisional FAT: of each vendor the allowed device class with most room, the vendors
@@ -262,7 +303,7 @@ fn choose_from(
     distrusted_last(rows, class, choice, &mut candidates)?;
     let wanted = (class.copies as usize * VENDORS_PER_COPY).clamp(VENDORS_LEAST, VENDORS_PER_LEASE);
     let gateways = query::live_sessions(rows)?.max(1);
-    let chosen = zones_in_turn(&candidates).into_iter().take(wanted);
+    let chosen = in_turn(class, &candidates).into_iter().take(wanted);
     let row = |candidate: &Candidate| {
         let share = candidate.free / SHARE_OF_FREE / gateways;
         let bytes = choice.bytes.min(share).max(choice.least());
@@ -338,6 +379,8 @@ pub struct Outlook {
     pub zones: usize,
     /// The other vendors.
     pub left_out: LeftOut,
+    /// The limit that keeps the eligible vendors from holding the write quorum, or else all copies.
+    pub limit: Option<Limit>,
 }
 
 /// Evaluates a write of one chunk by the rules of [`choose_rows`].
@@ -358,29 +401,30 @@ pub fn outlook(
         for_moves: false,
     };
     let kept = reservation::leased_of_all(rows)?;
-    let (found, left_out, _) = eligible(rows, class, &choice, load, Seen::Unlocked(&kept))?;
-    let level = query::cluster(rows)?.map_or(0, |row| row.format_level);
-    let least = copies_needed(class, level, found.len(), &left_out);
-    let zones = placement::zones(found.iter().map(|candidate| &candidate.row));
+    let eligible = eligible(rows, class, &choice, load, Seen::Unlocked(&kept))?;
+    let least = eligible.copies_needed(rows, class)?;
+    let (limits, sites) = (Limits::of(class), sites(&eligible.found));
+    let obstacle = |copies: usize| limits.obstacle(&sites, copies, placement::fewest_zones(class, copies));
+    let least_zones = placement::fewest_zones(class, least);
     Ok(Outlook {
-        is_writable: found.len() >= least && zones >= placement::fewest_zones(class, least),
-        vendors: found.len(),
-        zones,
-        left_out,
+        is_writable: limits.select(&[], &sites, least, least_zones).is_some(),
+        vendors: sites.len(),
+        zones: placement::zones(eligible.found.iter().map(|candidate| &candidate.row)),
+        left_out: eligible.left_out,
+        limit: obstacle(least).or_else(|| obstacle(sites.len().min(class.copies as usize))),
     })
 }
 
-/// The vendors whose space may be leased, why the others' may not, and those of the others that are offline.
+/// The vendors whose space may be leased, and why the others' may not.
 fn eligible(
     rows: &impl Read,
     class: &ClassRow,
     choice: &Choice<'_>,
     load: &dyn Fn(VendorId) -> VendorLoad,
     seen: Seen<'_>,
-) -> Result<(Vec<Candidate>, LeftOut, Vec<VendorRow>), StoreError> {
-    let mut found = Vec::new();
-    let mut left_out = LeftOut::default();
-    let mut silent = Vec::new();
+) -> Result<Eligible, StoreError> {
+    let mut all = Eligible::default();
+    let left_out = &mut all.left_out;
     let now = query::cluster_time(rows)?;
     for row in query::vendor_rows(rows)? {
         if !seen.names(row.vendor) {
@@ -392,11 +436,13 @@ fn eligible(
         }
         if let Err(unfit) = placement::check_vendor(class, &row) {
             left_out.count(&unfit);
-            silent.extend(matches!(unfit, Unfit::State(_)).then_some(row));
+            all.offline
+                .extend(matches!(unfit, Unfit::State(_)).then_some(row));
             continue;
         }
         if !query::vendor_plan(rows, row.vendor)?.takes_copies(now) {
             left_out.leaving += 1;
+            all.leaving.push(row);
             continue;
         }
         // What is kept for somebody is his, whatever becomes of the vendor's record.
@@ -415,16 +461,18 @@ fn eligible(
         // The leader has chosen the targets of a move already, and an urgent one may use a vendor's reserve.
         if load.near_traffic_limit && !choice.for_moves {
             left_out.traffic += 1;
+            all.near_traffic_limit.push(row);
             continue;
         }
         match best_devices(class, &row, rooms, &load) {
             // Devices that are empty and have no free space have no row.
-            Err(_) if placement::has_devices_for(class, &row) => left_out.full += 1,
+            Err(_) if placement::has_devices_for(class, &row) => all.full.push(row),
             Err(unfit) => left_out.count(&unfit),
-            Ok((free, _)) if free < choice.least() => left_out.full += 1,
+            Ok((free, _)) if free < choice.least() => all.full.push(row),
             Ok((free, device_class)) => {
                 let rank = (Reverse(free.saturating_sub(load.in_flight_bytes)), row.vendor);
-                found.push(Candidate {
+                all.found.push(Candidate {
+                    trust: query::vendor_trust(rows, row.vendor)?,
                     row,
                     device_class,
                     free,
@@ -433,7 +481,8 @@ fn eligible(
             }
         }
     }
-    Ok((found, left_out, silent))
+    left_out.full = all.full.len();
+    Ok(all)
 }
 
 /// The vendors whose room may be locked, if they are enough.
@@ -444,43 +493,33 @@ fn candidates(
     load: &dyn Fn(VendorId) -> VendorLoad,
     seen: Seen<'_>,
 ) -> Result<Result<Vec<Candidate>, Shortage>, StoreError> {
-    let (found, left_out, silent) = eligible(rows, class, choice, load, seen)?;
-    let level = query::cluster(rows)?.map_or(0, |row| row.format_level);
-    let zones = placement::zones(found.iter().map(|candidate| &candidate.row));
+    let eligible = eligible(rows, class, choice, load, seen)?;
     let (least, least_zones) = match choice.for_moves {
+        // The leader has already applied the limits when it chose the targets of the move.
+        true if !eligible.found.is_empty() => return Ok(Ok(eligible.found)),
         true => (1, 0),
         false => {
-            let least = copies_needed(class, level, found.len(), &left_out);
+            let least = eligible.copies_needed(rows, class)?;
             (least, placement::fewest_zones(class, least))
         }
     };
-    if found.len() < least || zones < least_zones {
-        let all = || found.iter().map(|candidate| &candidate.row).chain(&silent);
-        let absence = !silent.is_empty() && all().count() >= least && placement::zones(all()) >= least_zones;
-        return Ok(Err(Shortage::Room {
-            class: Box::new(class.clone()),
-            least,
-            least_bytes: choice.least(),
-            vendors: found.len(),
-            zones,
-            left_out,
-            absence,
-        }));
+    let limits = Limits::of(class);
+    let mut sites = sites(&eligible.found);
+    if limits.select(&[], &sites, least, least_zones).is_some() {
+        return Ok(Ok(eligible.found));
     }
-    Ok(Ok(found))
-}
-
-/// With how many copies writes may go on. Vendors that are away excuse the copies that they would have; vendors that are
-/// full, near their traffic limits, or were never there, do not.
-fn copies_needed(class: &ClassRow, level: u32, with_room: usize, left_out: &LeftOut) -> usize {
-    let copies = class.copies as usize;
-    let there = with_room + left_out.full + left_out.traffic;
-    let away = left_out.silent + left_out.leaving;
-    if there < copies && there + away >= copies {
-        there.max(placement::fewest_copies(class, level) as usize)
-    } else {
-        copies
-    }
+    let limit = limits.obstacle(&sites, least, least_zones);
+    sites.extend(query::sites(rows, &eligible.offline)?);
+    Ok(Err(Shortage::Room {
+        class: Box::new(class.clone()),
+        least,
+        least_bytes: choice.least(),
+        vendors: eligible.found.len(),
+        zones: placement::zones(eligible.found.iter().map(|candidate| &candidate.row)),
+        left_out: eligible.left_out,
+        absence: limits.select(&[], &sites, least, least_zones).is_some(),
+        limit,
+    }))
 }
 
 /// Of the vendor's device classes that the class allows, the one with most free bytes.
@@ -528,8 +567,9 @@ fn distrusted_last(
     let is_trusted = |candidate: &Candidate| !distrusted.contains(&candidate.row.vendor);
     candidates.sort_by_key(|candidate| (!is_trusted(candidate), candidate.rank));
     let trusted = candidates.partition_point(is_trusted);
-    let zones = placement::zones(candidates[..trusted].iter().map(|candidate| &candidate.row));
-    if !choice.for_moves && trusted >= class.copies as usize && zones >= placement::least_zones(class) {
+    let (copies, zones) = (class.copies as usize, placement::least_zones(class));
+    let enough = Limits::of(class).select(&[], &sites(&candidates[..trusted]), copies, zones);
+    if !choice.for_moves && enough.is_some() {
         candidates.truncate(trusted);
     }
     Ok(())
@@ -537,16 +577,25 @@ fn distrusted_last(
 
 /// The best of each zone, then the second of each zone, and so on: any beginning of it that has enough vendors
 /// stands in as many zones as it can. Those without a zone take turns as if they shared one.
-fn zones_in_turn(ranked: &[Candidate]) -> Vec<&Candidate> {
+///
+/// Where limits apply, owners take turns too, and the list begins with vendors that can hold a chunk together.
+fn in_turn<'a>(class: &ClassRow, ranked: &'a [Candidate]) -> Vec<&'a Candidate> {
+    let (limits, sites) = (Limits::of(class), sites(ranked));
+    let select = |copies: usize| limits.select(&[], &sites, copies, placement::fewest_zones(class, copies));
+    let first = match limits.apply_to(&sites) {
+        true => (1..=class.copies as usize).rev().find_map(select),
+        false => None,
+    };
+    let first = first.unwrap_or_default();
     let mut seen: BTreeMap<Option<(&str, &str)>, usize> = BTreeMap::new();
-    let mut turns: Vec<(usize, &Candidate)> = Vec::with_capacity(ranked.len());
-    for candidate in ranked {
-        let turn = seen.entry(placement::zone(&candidate.row)).or_default();
-        turns.push((*turn, candidate));
+    let mut turns = Vec::with_capacity(ranked.len());
+    for (at, round) in limits.rounds(&sites).into_iter().enumerate() {
+        let turn = seen.entry(sites[at].zone).or_default();
+        turns.push((!first.contains(&at), round, *turn, at));
         *turn += 1;
     }
-    turns.sort_by_key(|(turn, _)| *turn);
-    turns.into_iter().map(|(_, candidate)| candidate).collect()
+    turns.sort_unstable();
+    turns.into_iter().map(|(.., at)| &ranked[at]).collect()
 }
 
 impl LeftOut {

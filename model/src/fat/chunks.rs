@@ -7,6 +7,7 @@ use crate::fat::rows::{
     ChunkRow, ClassRow, CopyPlace, CopyRow, CopyState, EraseOrderRow, Health, StoredChunk, UnhealthyRow,
     VendorRow, VendorState,
 };
+use crate::fat::trust::Limits;
 use crate::fat::{keys, past, placement, query};
 use crate::ids::VendorId;
 use crate::planted::{Defect, is_planted};
@@ -129,7 +130,8 @@ pub fn health(rows: &impl Read, chunk: &StoredChunk) -> Result<Health, StoreErro
         // As nearly every chunk is: no vendor's row has to be read for it.
         _ if copies.len() == class.copies as usize
             && copies.iter().all(|copy| copy.state == CopyState::Good)
-            && is_plain(&class) =>
+            && is_plain(&class)
+            && !any_on_probation(rows, copies)? =>
         {
             Health::Full
         }
@@ -145,7 +147,17 @@ fn is_plain(class: &ClassRow) -> bool {
     class.device_class.is_none()
         && class.max_price.is_none()
         && class.bounds.regions.is_empty()
+        && class.bounds.max_copies_per_owner.is_none()
         && placement::least_zones(class) == 0
+}
+
+fn any_on_probation(rows: &impl Read, copies: &[CopyRow]) -> Result<bool, StoreError> {
+    for copy in copies {
+        if query::probation(rows, copy.vendor)?.is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Vendors of the copies that `class` counts: good ones, on such devices, at such a price, in such regions.
@@ -166,7 +178,7 @@ fn counted(rows: &impl Read, class: &ClassRow, chunk: &ChunkRow) -> Result<Vec<V
 
 /// Vendors whose copies of a chunk are not needed, because the others are all that `class` wants; `None` if the chunk
 /// needs another copy first. Of those with too many the first to go are those that are not heard now: they may never come back.
-/// Then `instead_of`, then whoever has least room.
+/// Then `instead_of`, then whoever has least room. The copies that stay are within the class's [`Limits`].
 ///
 /// # Errors
 /// When the store fails.
@@ -176,36 +188,40 @@ pub fn surplus(
     chunk: &ChunkRow,
     instead_of: Option<VendorId>,
 ) -> Result<Option<Vec<VendorId>>, StoreError> {
-    let mut kept = counted(rows, class, chunk)?;
+    let mut counted = counted(rows, class, chunk)?;
     let (wanted, zones) = (class.copies as usize, placement::least_zones(class));
     let wanted = if is_planted(Defect::RetiredTooEarly) {
         1
     } else {
         wanted
     };
-    if kept.len() < wanted || (zones > 0 && placement::zones(kept.iter()) < zones) {
+    if counted.len() < wanted || (zones > 0 && placement::zones(counted.iter()) < zones) {
         return Ok(None);
     }
-    if kept.len() > wanted {
-        let mut order = Vec::with_capacity(kept.len());
-        for vendor in &kept {
-            let free: u64 = query::rooms(rows, vendor.vendor)?
-                .iter()
-                // What is being erased there is as good as free: else one vendor would give up all that is too much.
-                .map(|(_, room)| room.capacity.saturating_sub(room.used + room.leased))
-                .sum();
-            let heard = vendor.state == VendorState::Healthy;
-            let first = Reverse(Some(vendor.vendor) == instead_of);
-            order.push((heard, first, free, vendor.vendor));
+    if counted.len() > wanted {
+        counted = first_to_go(rows, counted, instead_of)?;
+    }
+    let mut kept: Vec<&VendorRow> = counted.iter().collect();
+    for vendor in counted.iter().map(|row| row.vendor) {
+        if kept.len() == wanted {
+            break;
         }
-        order.sort_unstable();
-        for (_, _, _, vendor) in order {
-            let rest = || kept.iter().filter(|row| row.vendor != vendor);
-            let spread = zones == 0 || placement::zones(rest()) >= zones || is_planted(Defect::ZoneForgotten);
-            if kept.len() > wanted && spread {
-                kept.retain(|row| row.vendor != vendor);
-            }
+        let rest = kept.iter().copied().filter(|row| row.vendor != vendor);
+        if zones == 0 || placement::zones(rest) >= zones || is_planted(Defect::ZoneForgotten) {
+            kept.retain(|row| row.vendor != vendor);
         }
+    }
+    let limits = Limits::of(class);
+    if limits
+        .exceeded_by(&query::sites(rows, kept.iter().copied())?)
+        .is_some()
+    {
+        let preferred: Vec<&VendorRow> = counted.iter().rev().collect();
+        let sites = query::sites(rows, preferred.iter().copied())?;
+        let Some(chosen) = limits.select(&[], &sites, wanted, zones) else {
+            return Ok(None);
+        };
+        kept = chosen.into_iter().map(|at| preferred[at]).collect();
     }
     let surplus = chunk
         .copies
@@ -217,6 +233,27 @@ pub fn surplus(
             .filter(|vendor| kept.iter().all(|row| row.vendor != *vendor))
             .collect(),
     ))
+}
+
+/// Sorts `vendors` in the order in which they give up a surplus copy.
+fn first_to_go(
+    rows: &impl Read,
+    vendors: Vec<VendorRow>,
+    instead_of: Option<VendorId>,
+) -> Result<Vec<VendorRow>, StoreError> {
+    let mut order = Vec::with_capacity(vendors.len());
+    for vendor in vendors {
+        let free: u64 = query::rooms(rows, vendor.vendor)?
+            .iter()
+            // What is being erased there is as good as free: else one vendor would give up all that is too much.
+            .map(|(_, room)| room.capacity.saturating_sub(room.used + room.leased))
+            .sum();
+        let heard = vendor.state == VendorState::Healthy;
+        let first = Reverse(Some(vendor.vendor) == instead_of);
+        order.push(((heard, first, free, vendor.vendor), vendor));
+    }
+    order.sort_unstable_by_key(|(key, _)| *key);
+    Ok(order.into_iter().map(|(_, vendor)| vendor).collect())
 }
 
 /// Takes from a chunk what it does not need, if it has all that its class wants, and writes it.

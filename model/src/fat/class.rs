@@ -6,14 +6,14 @@
 
 use crate::command::Reply;
 use crate::fat::chunks::UPKEEP_LEVEL;
-use crate::fat::rows::ClassRow;
+use crate::fat::rows::{ClassRow, ClassRow3};
 use crate::fat::{cluster, keys, query, survey};
 use crate::limits::{
     CHUNK_BYTES_MAX, CHUNK_BYTES_MIN, CLASSES_MAX, COPIES_MAX, FRAME_BYTES, PIECES_MAX, REGIONS_PER_CLASS,
 };
 use crate::rejection::Rejection;
 use crate::step::{Step, Stop};
-use crate::store::{Column, Read};
+use crate::store::{Column, Read, StoreError};
 use crate::units::PARTS;
 
 /// The format level from which the classes in [`BUILT_IN`] exist without a definition.
@@ -66,6 +66,17 @@ pub fn set<R: Read>(step: &mut Step<'_, R>, class: &ClassRow) -> Result<Reply, S
         survey::begin(step)?;
     }
     Ok(Reply::Done)
+}
+
+/// The rule that a request without a limit per owner describes. Older gateways do not know the limit, so the stored one stays.
+///
+/// # Errors
+/// When the store fails.
+pub fn with_stored_owner_limit(rows: &impl Read, class: &ClassRow3) -> Result<ClassRow, StoreError> {
+    let mut row = ClassRow::from(class.clone());
+    let stored = query::class(rows, &row.name)?;
+    row.bounds.max_copies_per_owner = stored.and_then(|stored| stored.bounds.max_copies_per_owner);
+    Ok(row)
 }
 
 /// The class named `class.0`, if it still has the settings version `class.1`.
@@ -141,6 +152,14 @@ fn check(class: &ClassRow) -> Result<(), Rejection> {
                 "region {region:?}: a '*' may stand at its end only, for all regions that begin so"
             ));
         }
+    }
+    if bounds
+        .max_copies_per_owner
+        .is_some_and(|most| !(1..=COPIES_MAX).contains(&most))
+    {
+        return invalid(format!(
+            "the maximum number of copies per owner must be 1 to {COPIES_MAX}"
+        ));
     }
     if bounds.max_latency_ms == Some(0) {
         return invalid("the greatest latency must be at least 1 ms".to_owned());

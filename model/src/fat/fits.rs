@@ -3,67 +3,141 @@
 
 use crate::fat::placement;
 use crate::fat::rows::ClassRow;
+use crate::fat::trust::flow::{self, Link, index_of};
+use crate::fat::trust::{Limits, Site};
 use crate::units::room_bound;
 use std::collections::BTreeMap;
 
-/// Where a vendor stands, as [`placement::zone`] says it, and the bytes that it has for a class.
-pub type Space<'a> = (Option<(&'a str, &'a str)>, u64);
+/// A vendor's failure domains, and the bytes that it has for a class.
+pub type Space<'a> = (Site<'a>, u64);
 
-/// Room, in bytes for each copy, that fits into `spaces` with all the copies and zones that `class` asks for.
-#[must_use]
-pub fn room_per_copy<'a>(class: &ClassRow, spaces: impl Iterator<Item = Space<'a>>) -> u64 {
-    let mut zones: BTreeMap<Option<(&str, &str)>, Vec<u64>> = BTreeMap::new();
-    for (zone, bytes) in spaces {
-        zones.entry(zone).or_default().push(bytes);
+/// The space of several vendors, with the groups that limit how many copies of a chunk they hold together.
+#[derive(Debug)]
+pub(crate) struct Pool {
+    bytes: Vec<u64>,
+    /// The index of each vendor's zone, if it has one.
+    zone: Vec<Option<usize>>,
+    zones: usize,
+    /// The index of each vendor's group.
+    pub(crate) group: Vec<usize>,
+    /// The copies of a chunk that each group may hold.
+    group_copies: Vec<u128>,
+}
+
+impl Pool {
+    pub(crate) fn new<'a>(class: &ClassRow, spaces: impl Iterator<Item = Space<'a>>) -> Self {
+        let (sites, bytes): (Vec<Site<'a>>, Vec<u64>) = spaces.unzip();
+        let (group, group_copies) = Limits::of(class).groups(&sites);
+        let mut zones = BTreeMap::new();
+        let zone = sites
+            .iter()
+            .map(|site| site.zone.map(|zone| index_of(&mut zones, zone)))
+            .collect();
+        Self {
+            bytes,
+            zone,
+            zones: zones.len(),
+            group,
+            group_copies,
+        }
     }
-    let (copies, least_zones) = (u128::from(class.copies), placement::least_zones(class) as u128);
-    // Whether `copies` times `bytes` fit, no vendor having two copies of anything. Which sets of vendors may keep a chunk
-    // is a matroid, so these two counts are all there is to it.
-    let fit = |bytes: u64| {
-        let (mut stored, mut spread) = (0, 0);
-        for (zone, free) in &zones {
-            let here: u128 = free.iter().map(|free| u128::from(*free.min(&bytes))).sum();
-            stored += here;
-            if zone.is_some() {
-                spread += here.min(u128::from(bytes));
+
+    /// What each group may hold when `bytes` are stored for each copy.
+    pub(crate) fn group_limits(&self, bytes: u64) -> Vec<u128> {
+        let copies = self.group_copies.iter();
+        copies.map(|copies| copies * u128::from(bytes)).collect()
+    }
+
+    /// What each vendor holds so that `bytes` have a copy in each of `zones` zones, as far as that is possible.
+    pub(crate) fn cover_zones(&self, bytes: u64, zones: usize) -> Vec<u64> {
+        let mut links = Vec::new();
+        let mut linked = Vec::new();
+        for (at, zone) in self.zone.iter().enumerate() {
+            if let Some(zone) = *zone {
+                links.push(Link {
+                    group: self.group[at],
+                    zone,
+                    capacity: self.bytes[at].into(),
+                });
+                linked.push(at);
             }
         }
-        stored >= copies * u128::from(bytes) && spread >= least_zones * u128::from(bytes)
-    };
-    let all = zones
-        .values()
-        .flatten()
-        .fold(0u64, |sum, free| sum.saturating_add(*free));
-    let (mut fits, mut beyond) = (0, all.saturating_add(1));
-    while beyond - fits > 1 {
-        let middle = fits + (beyond - fits) / 2;
-        if fit(middle) {
-            fits = middle;
-        } else {
-            beyond = middle;
+        let (of_zones, wanted) = (vec![bytes.into(); self.zones], zones as u128 * u128::from(bytes));
+        let amounts = flow::distribute(&links, self.group_limits(bytes), of_zones, wanted);
+        let mut shares = vec![0; self.bytes.len()];
+        for (at, amount) in linked.into_iter().zip(amounts) {
+            shares[at] = u64::try_from(amount).unwrap_or(u64::MAX);
         }
+        shares
     }
-    fits
+
+    /// Whether all copies of `bytes` fit, no vendor having two copies of anything. Whatever covers the zones can be
+    /// extended to as many copies as the groups can hold, so the two conditions are independent.
+    fn fits(&self, class: &ClassRow, bytes: u64) -> bool {
+        let mut spare = self.group_limits(bytes);
+        let mut stored = 0;
+        for (free, group) in self.bytes.iter().zip(&self.group) {
+            let share = spare[*group].min(u128::from(*free.min(&bytes)));
+            spare[*group] -= share;
+            stored += share;
+        }
+        let zones = placement::least_zones(class);
+        let spread = || -> u128 { self.cover_zones(bytes, zones).into_iter().map(u128::from).sum() };
+        stored >= u128::from(class.copies) * u128::from(bytes)
+            && (zones == 0 || spread() >= zones as u128 * u128::from(bytes))
+    }
+
+    /// See [`room_per_copy`].
+    pub(crate) fn room_per_copy(&self, class: &ClassRow) -> u64 {
+        let all = self
+            .bytes
+            .iter()
+            .fold(0u64, |sum, free| sum.saturating_add(*free));
+        let (mut fits, mut beyond) = (0, all.saturating_add(1));
+        while beyond - fits > 1 {
+            let middle = fits + (beyond - fits) / 2;
+            if self.fits(class, middle) {
+                fits = middle;
+            } else {
+                beyond = middle;
+            }
+        }
+        fits
+    }
+}
+
+/// Room, in bytes for each copy, that fits into `spaces` with all the copies and zones that `class` asks for, within its
+/// [`Limits`].
+#[must_use]
+pub fn room_per_copy<'a>(class: &ClassRow, spaces: impl Iterator<Item = Space<'a>>) -> u64 {
+    Pool::new(class, spaces).room_per_copy(class)
 }
 
 /// How urgent it is that each of `spaces` has a copy of the next chunk, if all that fits into them is to be stored: the greatest first.
-/// What a vendor has ahead of the others is left over at the end, and so is what a zone has, which can take some copies of each chunk only.
+/// What a vendor has ahead of the others is left over at the end, and so is what a zone or an owner has, which can take some
+/// copies of each chunk only.
 #[must_use]
 pub fn urgency(class: &ClassRow, spaces: &[Space<'_>]) -> Vec<u64> {
-    let mut zones: BTreeMap<(&str, &str), u64> = BTreeMap::new();
+    let pool = Pool::new(class, spaces.iter().copied());
     let copies_in_one = match placement::least_zones(class) {
         0 => None,
         zones => Some((u64::from(class.copies) + 1).saturating_sub(zones as u64).max(1)),
     };
-    for (zone, bytes) in spaces {
-        if let Some(zone) = zone {
-            let sum = zones.entry(*zone).or_default();
-            *sum = sum.saturating_add(*bytes);
+    let (mut zones, mut groups) = (vec![0u64; pool.zones], vec![0u64; pool.group_copies.len()]);
+    for (at, bytes) in pool.bytes.iter().enumerate() {
+        if let Some(zone) = pool.zone[at] {
+            zones[zone] = zones[zone].saturating_add(*bytes);
         }
+        groups[pool.group[at]] = groups[pool.group[at]].saturating_add(*bytes);
     }
-    let of_zone = |zone: &Option<(&str, &str)>| Some(zones[&(*zone)?] / copies_in_one?);
-    let urgency = |(zone, bytes): &Space<'_>| of_zone(zone).unwrap_or(0).max(*bytes);
-    spaces.iter().map(urgency).collect()
+    let of_zone = |at: usize| Some(zones[pool.zone[at]?] / copies_in_one?);
+    let of_group = |at: usize| {
+        let copies = u64::try_from(pool.group_copies[pool.group[at]]).ok()?;
+        let is_limited = copies < u64::from(class.copies);
+        groups[pool.group[at]].checked_div(copies).filter(|_| is_limited)
+    };
+    let urgency = |at: usize| of_zone(at).max(of_group(at)).unwrap_or(0).max(pool.bytes[at]);
+    (0..spaces.len()).map(urgency).collect()
 }
 
 /// Room that a whole chunk of `class` takes at one vendor, in bytes.

@@ -3,6 +3,7 @@
 use crate::cluster_time::ClusterTime;
 use crate::command::Reply;
 use crate::fat::rows::InviteRow;
+use crate::fat::trust::{self, Terms};
 use crate::fat::{cluster, keys, query, vendor};
 use crate::ids::Digest;
 use crate::limits::{INVITES_MAX, ROWS_PER_TICK};
@@ -30,13 +31,14 @@ pub fn invite<R: Read>(step: &mut Step<'_, R>, secret: &Digest, life_ms: u64) ->
     }
     let row = InviteRow {
         expires: step.at.cluster_time.plus(life_ms),
+        terms: Terms::default(),
     };
     step.put(Column::System, keys::invite(secret), &row);
     Ok(Reply::Done)
 }
 
 /// Registers a vendor that shows an invitation, which goes with it; one whose key is registered already needs
-/// none, and uses none up.
+/// none, and uses none up. The terms of the invitation apply to the new vendor.
 ///
 /// # Errors
 /// Refused without an invitation that is good still, when the vendor is revoked, and as [`vendor::register`].
@@ -45,15 +47,24 @@ pub fn enrol<R: Read>(
     request: &RegisterRequest,
     secret: Option<&Digest>,
 ) -> Result<Reply, Stop> {
-    if query::vendor_by_key(step, &request.public_key)?.is_none() {
-        let secret = secret.ok_or(Rejection::NotInvited)?;
-        let good = |row: &InviteRow| row.expires > step.at.cluster_time;
-        query::invite(step, secret)?
-            .filter(good)
-            .ok_or(Rejection::NotInvited)?;
-        step.delete(Column::System, keys::invite(secret));
+    if query::vendor_by_key(step, &request.public_key)?.is_some() {
+        return vendor::register(step, request);
     }
-    vendor::register(step, request)
+    let secret = secret.ok_or(Rejection::NotInvited)?;
+    let good = |row: &InviteRow| row.expires > step.at.cluster_time;
+    let InviteRow { terms, .. } = query::invite(step, secret)?
+        .filter(good)
+        .ok_or(Rejection::NotInvited)?;
+    step.delete(Column::System, keys::invite(secret));
+    let mut request = request.clone();
+    if let Some(owner) = &terms.owner {
+        request.characteristics.owner.clone_from(owner);
+    }
+    let reply = vendor::register(step, &request)?;
+    if let Reply::Vendor(vendor) = reply {
+        trust::accept_terms(step, vendor, &terms)?;
+    }
+    Ok(reply)
 }
 
 /// Forgets invitations that have expired at `now`, a bounded number.

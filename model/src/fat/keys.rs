@@ -55,6 +55,8 @@ pub const VENDOR_PLANS: &[u8] = b"p";
 pub const STANDINGS: &[u8] = b"s";
 /// `Column::Vendors`: prefix of the releases of vendors.
 pub const VENDOR_RELEASES: &[u8] = b"r";
+/// `Column::Vendors`: prefix of assigned owners and probation.
+pub const VENDOR_TRUST: &[u8] = b"T";
 
 fn join(parts: &[&[u8]]) -> Bytes {
     Bytes::from(parts.concat())
@@ -82,6 +84,12 @@ pub fn invite(secret: &crate::ids::Digest) -> Bytes {
 #[must_use]
 pub fn vendor(vendor: VendorId) -> Bytes {
     join(&[b"i", &vendor.0.to_be_bytes()])
+}
+
+/// `Column::Vendors`: how far a vendor is trusted.
+#[must_use]
+pub fn vendor_trust(vendor: VendorId) -> Bytes {
+    join(&[VENDOR_TRUST, &vendor.0.to_be_bytes()])
 }
 
 /// `Column::Vendors`: `k` then the public key; the value is the id, 8 bytes.

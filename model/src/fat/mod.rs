@@ -20,7 +20,7 @@
 //! ([`copies`]): each lost one takes the same way out.
 //!
 //! One transition per file: [`cluster`], [`vendor`], [`class`] (settings), [`allocate`], [`settle`],
-//! [`close`], [`release`], [`checkout`], [`damage`], [`copies`], [`plan`], [`survey`], [`invite`], [`member`]. [`epoch`] takes over the
+//! [`close`], [`release`], [`checkout`], [`damage`], [`copies`], [`plan`], [`survey`], [`invite`], [`trust`], [`member`]. [`epoch`] takes over the
 //! table of lost metadata nodes, [`account`] keeps the record of what vendors have done, [`past`] that of what happened to copies, and [`adopt`] takes up copies that it had forgotten. What reads only is in [`query`],
 //! [`placement`], [`choice`], [`moves`], [`names`], [`selection`], [`what_if`] and [`invariants`]. Chunk rows are written in [`chunks`] only.
 //! The namespace meets the FAT in settling and in release, nowhere else.
@@ -68,5 +68,6 @@ pub mod rows;
 pub mod selection;
 pub mod settle;
 pub mod survey;
+pub mod trust;
 pub mod vendor;
 pub mod what_if;

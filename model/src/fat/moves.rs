@@ -8,6 +8,7 @@ use crate::fat::query;
 use crate::fat::rows::{
     ClassRow, CopyRow, CopyState, MoveReason, RoomRow, StoredChunk, VendorPlan, VendorRow, VendorState,
 };
+use crate::fat::trust::{Limit, Limits, Site, TrustRow};
 use crate::ids::{CopyId, VendorId};
 use crate::limits::LIST_PAGE_KEYS_MAX;
 use crate::store::{Read, StoreError};
@@ -32,9 +33,17 @@ pub struct VendorView {
     pub availability: Option<u32>,
     /// How much of its monthly traffic it has used. The FAT does not know this; the leader fills it in.
     pub traffic: TrafficState,
+    /// Whether its owner is assigned, and its probation.
+    pub trust: TrustRow,
 }
 
 impl VendorView {
+    /// The failure domains that it belongs to.
+    #[must_use]
+    pub fn site(&self) -> Site<'_> {
+        Site::new(&self.row, self.trust)
+    }
+
     /// Bytes that copies take there, and bytes offered in all.
     #[must_use]
     pub fn fill(&self) -> (u64, u64) {
@@ -92,6 +101,7 @@ impl Vendors {
             };
             all.push(VendorView {
                 distrusted: distrusted.contains(&row.vendor),
+                trust: query::vendor_trust(rows, row.vendor)?,
                 row,
                 plan,
                 rooms,
@@ -166,6 +176,8 @@ pub enum Obstacle {
     NoRoom(Vec<String>),
     /// The vendors that could send or receive one are near their monthly traffic limits.
     TrafficLimit,
+    /// This limit excludes every vendor that could otherwise have one.
+    Limit(Limit),
 }
 
 impl fmt::Display for Obstacle {
@@ -176,6 +188,7 @@ impl fmt::Display for Obstacle {
             Self::TrafficLimit => f.write_str("vendors are near their monthly traffic limits"),
             Self::NoRoom(zones) if zones.is_empty() => f.write_str("no other vendor has room"),
             Self::NoRoom(zones) => write!(f, "no room in zone {}", zones.join(", ")),
+            Self::Limit(limit) => limit.fmt(f),
         }
     }
 }
@@ -212,7 +225,12 @@ pub fn need(rows: &impl Read, vendors: &Vendors, chunk: &StoredChunk) -> Result<
         MoveReason::Placement
     };
     let mut found = targets(vendors, &class, chunk, None);
-    if found.is_err() && chunk.health.lacks_copies() {
+    let lacks_copies = || {
+        let held = counted_sites(vendors, &class, chunk, None);
+        let exceeds_limits = Limits::of(&class).capacity(&[], &held) < held.len().min(class.copies as usize);
+        chunk.health.lacks_copies() || exceeds_limits
+    };
+    if found.is_err() && lacks_copies() {
         // Better a copy in a zone that has one than none: it moves on when another zone has room.
         let anywhere = ClassRow {
             zones: 0,
@@ -342,6 +360,7 @@ fn targets(
     if fit.is_empty() {
         return Err(Obstacle::NoVendor);
     }
+    let fit = within_limits(class, counted_sites(vendors, class, chunk, without), fit)?;
     let room = room_bound(chunk.row.plaintext_bytes, class.pieces);
     let mut roomy: Vec<(bool, bool, Reverse<u64>, VendorId)> = Vec::new();
     for view in &fit {
@@ -361,6 +380,52 @@ fn targets(
     }
     roomy.sort_unstable();
     Ok(roomy.into_iter().map(|(.., vendor)| vendor).collect())
+}
+
+/// The sites of the copies of `chunk` that count for `class`, except the one at `without`.
+pub(crate) fn counted_sites<'a>(
+    vendors: &'a Vendors,
+    class: &ClassRow,
+    chunk: &StoredChunk,
+    without: Option<VendorId>,
+) -> Vec<Site<'a>> {
+    let counts = |copy: &&CopyRow| {
+        copy.state == CopyState::Good
+            && Some(copy.vendor) != without
+            && placement::allows_device_class(class, &copy.device_class)
+    };
+    let copies = chunk.row.copies.iter().filter(counts);
+    let views = copies.filter_map(|copy| vendors.get(copy.vendor));
+    views
+        .filter(|view| placement::check_terms(class, &view.row).is_ok())
+        .map(VendorView::site)
+        .collect()
+}
+
+/// Those of `candidates` at which a copy brings the chunk closer to a placement within the limits. Such a copy may replace
+/// one of the same owner in another zone, which is then deleted as surplus.
+fn within_limits<'a>(
+    class: &ClassRow,
+    mut held: Vec<Site<'a>>,
+    candidates: Vec<&'a VendorView>,
+) -> Result<Vec<&'a VendorView>, Obstacle> {
+    let (limits, zones) = (Limits::of(class), placement::least_zones(class));
+    let useful = limits.useful_copies(&held, zones);
+    let (mut allowed, mut obstacle) = (Vec::with_capacity(candidates.len()), Obstacle::NoVendor);
+    for view in candidates {
+        let excluded = limits.excludes(&held, view.site());
+        held.push(view.site());
+        if !limits.apply_to(&held) || limits.useful_copies(&held, zones) > useful {
+            allowed.push(view);
+        } else if let Some(limit) = excluded.or_else(|| limits.exceeded_by(&held)) {
+            obstacle = Obstacle::Limit(limit);
+        }
+        held.pop();
+    }
+    if allowed.is_empty() {
+        return Err(obstacle);
+    }
+    Ok(allowed)
 }
 
 /// A copy that may go though the chunk needs more: a damaged one at a vendor that could have a good one instead, or the

@@ -12,6 +12,7 @@
 //! | pieces | where that many working devices of one class are | if cut into as many, or into every frame |
 //! | copies | at `least` vendors or more | at `least` vendors or more, each once |
 //! | zones | at vendors in that many zones | at vendors in that many zones |
+//! | owners, probation ([`Limits`]) | at vendors that can hold `least` copies within the limits | within the limits |
 //!
 //! The greatest latency is a matter of whoever writes: each gateway measures its own, and keeps to it
 //! (`gateway/src/data/put/choose.rs`). What changes from day to day, as latency and availability do, bounds only where new
@@ -26,6 +27,7 @@
 use crate::fat::chunks::UPKEEP_LEVEL;
 use crate::fat::query;
 use crate::fat::rows::{ChunkRow, ClassRow, CopyState, VendorRow, VendorState};
+use crate::fat::trust::{Limits, Site};
 use crate::ids::VendorId;
 use crate::limits::{COPIES_MAX, PIECES_MAX};
 use crate::rejection::Rejection;
@@ -280,6 +282,28 @@ pub fn check_spread(class: &ClassRow, least: u32, vendors: &[VendorRow]) -> Resu
         return Err(refused(class, format_args!("{zones} zones, not {wanted}")));
     }
     Ok(())
+}
+
+/// Rejects a lease at `sites` if the limit per owner or probation keeps them from holding the write quorum `least`.
+///
+/// # Errors
+/// `Rejection::Placement`.
+pub fn check_lease_limits(class: &ClassRow, least: usize, sites: &[Site<'_>]) -> Result<(), Rejection> {
+    match Limits::of(class).obstacle(sites, least, fewest_zones(class, least)) {
+        Some(limit) => Err(refused(class, format_args!("{limit}"))),
+        None => Ok(()),
+    }
+}
+
+/// Rejects a chunk whose copies at `sites` exceed the limit per owner or that of probation.
+///
+/// # Errors
+/// `Rejection::Placement`.
+pub fn check_limits(class: &ClassRow, sites: &[Site<'_>]) -> Result<(), Rejection> {
+    match Limits::of(class).exceeded_by(sites) {
+        Some(limit) => Err(refused(class, format_args!("{limit}"))),
+        None => Ok(()),
+    }
 }
 
 /// Refuses a row of a provisional FAT that `class` does not allow.

@@ -7,6 +7,7 @@ use crate::fat::copies::check_level;
 use crate::fat::query::{self, ErasePermit};
 use crate::fat::room::Rooms;
 use crate::fat::rows::{ClassRow, CopyState, Maintenance, Sweep, VendorPlan, VendorRow, VendorState};
+use crate::fat::trust::Limits;
 use crate::fat::{audit, close, keys, past, placement, release, vendor};
 use crate::ids::VendorId;
 use crate::limits::{CHUNKS_PER_SURVEY, MAINTENANCE_MS_MAX, ROWS_PER_COMMAND, VENDORS_PER_LEASE};
@@ -97,7 +98,41 @@ pub(super) fn check_classes(rows: &impl Read, leaving: &VendorRow) -> Result<(),
             )
             .into());
         }
+        if now {
+            check_limits(rows, &class, &there, leaving)?;
+        }
     }
+    Ok(())
+}
+
+/// Rejects the drain if, without `leaving`, the limit per owner or probation would keep `class` from having all its copies.
+fn check_limits(
+    rows: &impl Read,
+    class: &ClassRow,
+    online: &[VendorRow],
+    leaving: &VendorRow,
+) -> Result<(), Stop> {
+    let (copies, zones) = (class.copies as usize, placement::least_zones(class));
+    let obstacle = |without: Option<VendorId>| -> Result<_, StoreError> {
+        let remaining = online.iter().filter(|row| Some(row.vendor) != without);
+        let sites = query::sites(rows, remaining.filter(|row| could_keep(class, row)))?;
+        Ok(Limits::of(class).obstacle(&sites, copies, zones))
+    };
+    if let (None, Some(limit)) = (obstacle(None)?, obstacle(Some(leaving.vendor))?) {
+        let name = &leaving.name;
+        let why = format_args!("without {name} the other vendors cannot hold {copies} copies: {limit}");
+        return Err(placement::refused(class, why).into());
+    }
+    Ok(())
+}
+
+/// Starts a scan of the vendor's copies, so that their chunks are evaluated again.
+pub(crate) fn reevaluate_copies<R: Read>(step: &mut Step<'_, R>, id: VendorId) -> Result<(), StoreError> {
+    let plan = VendorPlan {
+        sweep: Some(Sweep::default()),
+        ..query::vendor_plan(step, id)?
+    };
+    put(step, id, &plan);
     Ok(())
 }
 

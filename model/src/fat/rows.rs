@@ -12,6 +12,7 @@ mod upkeep;
 
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::codec::{extends, follows, versioned};
+use crate::fat::trust::Terms;
 use crate::ids::{
     BlobId, ChunkId, ClusterId, CopyId, Digest, Epoch, LeaseId, ManifestId, SessionId, UploadId, VendorId,
 };
@@ -25,7 +26,7 @@ pub use checkout::{
     CheckoutCounts, CheckoutId, CheckoutPlace, CheckoutReceiptRow, CheckoutRow, CheckoutVendor,
     ErasureReceipt, ErasureReceiptRow, SharedBytesRow,
 };
-pub use class::{Bounds, ClassRow1, ClassRow2};
+pub use class::{Bounds, Bounds1, ClassRow1, ClassRow2, ClassRow3};
 pub use past::{Change, EventRow, PastOf, PastRow};
 pub use reservation::{LeaseOriginRow, ReservationRow, ReservedRoom};
 pub use selection::{ChunkNote, Selection, Verdict, Weighed};
@@ -102,11 +103,23 @@ extends!(MemberRow1 { node, address, issuer, format_level, left } by MemberRow {
 follows!(MemberRow after MemberRow1, level 2);
 
 /// An operator's invitation of one vendor; its key names the BLAKE3 digest of the join token's secret.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InviteRow {
     /// Not good any more from then on.
     pub expires: ClusterTime,
+    /// The owner and the probation of the vendor that uses it.
+    pub terms: Terms,
 }
+
+/// [`InviteRow`] at format levels 1 to 6.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InviteRow1 {
+    /// See [`InviteRow::expires`].
+    pub expires: ClusterTime,
+}
+
+extends!(InviteRow1 { expires } by InviteRow { terms: Terms::default() });
+follows!(InviteRow after InviteRow1, level 7);
 
 /// Counters from which ids are minted: each holds the next counter, see [`Epoch::id`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -285,7 +298,8 @@ pub const fn majority(copies: u32) -> u32 {
 }
 
 follows!(ClassRow2 after ClassRow1, level 3);
-follows!(ClassRow after ClassRow2, level 5);
+follows!(ClassRow3 after ClassRow2, level 5);
+follows!(ClassRow after ClassRow3, level 7);
 
 /// Whether a session lives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -482,7 +496,7 @@ pub enum ReleaseItem {
 versioned!(
     ClusterRow,
     MemberRow1 as "MemberRow",
-    InviteRow,
+    InviteRow1 as "InviteRow",
     BackupRow,
     FoundedRow,
     QuarantineRow,

@@ -1,9 +1,10 @@
 //! Why a vendor has a copy, and why others have none: what the rules of [`super::placement`] find, in the words that the rows
 //! of chunks remember. Pure, and never asked whether a copy may lie somewhere: the rules themselves are.
 
-use crate::fat::moves::{VendorView, Vendors};
+use crate::fat::moves::{VendorView, Vendors, counted_sites};
 use crate::fat::placement::{self, Unfit};
 use crate::fat::rows::{ClassRow, Selection, StoredChunk, VendorRow, VendorState, Verdict, Weighed};
+use crate::fat::trust::Limits;
 use crate::ids::VendorId;
 use crate::units::room_bound;
 use std::cmp::Reverse;
@@ -47,6 +48,7 @@ pub fn of_move(vendors: &Vendors, class: &ClassRow, chunk: &StoredChunk, to: Ven
     let copies = &chunk.row.copies;
     let at = copies.iter().filter_map(|copy| vendors.get(copy.vendor));
     let zones: Vec<_> = at.filter_map(|view| placement::zone(&view.row)).collect();
+    let held = counted_sites(vendors, class, chunk, None);
     let weigh = |view: &VendorView| {
         let free = view.free_for(class);
         let zone = placement::zone(&view.row);
@@ -58,6 +60,8 @@ pub fn of_move(vendors: &Vendors, class: &ClassRow, chunk: &StoredChunk, to: Ven
             (&unfit).into()
         } else if !view.takes_copies(vendors.now) {
             (Verdict::Leaving, 0)
+        } else if let Some(limit) = Limits::of(class).excludes(&held, view.site()) {
+            (limit.verdict(), free)
         } else if free < room {
             (Verdict::NoRoom, free)
         } else if placement::least_zones(class) > 0 && zone.is_none_or(|zone| zones.contains(&zone)) {

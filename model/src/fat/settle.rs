@@ -191,7 +191,9 @@ impl Settling {
             }
         }
         let here = |row: &&VendorRow| chunk.copies.iter().any(|copy| copy.vendor == row.vendor);
-        placement::check_vendors(class, self.vendors.iter().map(|(row, _)| row).filter(here))?;
+        let vendors = self.vendors.iter().map(|(row, _)| row).filter(here);
+        placement::check_vendors(class, vendors.clone())?;
+        placement::check_limits(class, &query::sites(step, vendors)?)?;
         Ok(())
     }
 

@@ -17,7 +17,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const NAMES_LEVEL: u32 = 4;
 
 /// Registers a vendor, or the same one again: its public key tells. What it says of itself replaces what it
-/// said before, and it is healthy. A higher price may have to wait for approval: see [`prices`].
+/// said before, and it is healthy. A higher price may have to wait for approval: see [`prices`]. An owner that the
+/// operator has assigned stays.
 ///
 /// # Errors
 /// Refused when another vendor that is not shut out has the name, a value is out of bounds, there are too many vendors, or
@@ -69,6 +70,13 @@ fn admit<R: Read>(
             registered: step.at.cluster_time,
         },
     };
+    if let Some(before) = &before
+        && query::vendor_trust(step, before.vendor)?.owner_assigned
+    {
+        row.characteristics
+            .owner
+            .clone_from(&before.characteristics.owner);
+    }
     let current = match (&before, namesake) {
         (Some(before), _) => before.characteristics.price,
         (None, Some(removed)) => first_price.min(require(step, removed)?.characteristics.price),

@@ -9,6 +9,7 @@ use crate::fat::fits::{plaintext_of, room_for};
 use crate::fat::moves::{self, Need, Vendors};
 use crate::fat::reservation::spread;
 use crate::fat::rows::{ClassRow, CopyPlace, CopyRow, CopyState, StoredChunk, VendorState};
+use crate::fat::trust::{Limits, Site};
 use crate::fat::{chunks, class, keys, placement, query, selection};
 use crate::ids::{ChunkId, CopyId, LeaseId, VendorId};
 use crate::limits::{COPIES_MAX, LOOKED_AT_BY_WHAT_IF};
@@ -16,7 +17,7 @@ use crate::rejection::Rejection;
 use crate::step::{At, ReadRows, Step, Stop};
 use crate::store::{Column, KeyRange, Read, StoreError};
 use crate::units::room;
-use crate::wire::metad::{WhatIf, WouldBe, WouldHold, WouldMove};
+use crate::wire::metad::{WhatIf, WhatIf1, WouldBe, WouldHold, WouldMove};
 use std::collections::BTreeMap;
 
 /// From so many places in the order of a vendor's copies some are looked at, if there are too many.
@@ -40,6 +41,27 @@ pub fn answer(rows: &impl Read, asked: &WhatIf) -> Result<Result<WouldBe, Reject
     }
 }
 
+/// [`answer`] for a gateway that knows neither the limit per owner nor the verdicts of format level 7.
+///
+/// # Errors
+/// As [`answer`].
+pub fn answer_before_level_7(
+    rows: &impl Read,
+    asked: &WhatIf1,
+) -> Result<Result<WouldBe, Rejection>, StoreError> {
+    let asked = WhatIf {
+        class: class::with_stored_owner_limit(rows, &asked.class)?,
+        bytes: asked.bytes,
+        without: asked.without.clone(),
+    };
+    Ok(answer(rows, &asked)?.map(|mut would_be| {
+        for (verdict, _) in would_be.vendors.iter_mut().filter_map(|(_, why)| why.as_mut()) {
+            *verdict = verdict.before_level_7();
+        }
+        would_be
+    }))
+}
+
 /// Makes the table what it would be.
 fn suppose<R: Read>(step: &mut Step<'_, R>, asked: &WhatIf) -> Result<(), Stop> {
     class::set(step, &asked.class)?;
@@ -61,7 +83,10 @@ fn would_be<R: Read>(
     before: Option<&ClassRow>,
 ) -> Result<WouldBe, StoreError> {
     let class = &asked.class;
-    let spread = |class: &ClassRow| (class.copies, class.zones, class.device_class.clone());
+    let spread = |class: &ClassRow| {
+        let per_owner = class.bounds.max_copies_per_owner;
+        (class.copies, class.zones, class.device_class.clone(), per_owner)
+    };
     let is_spread_anew = before.is_some_and(|before| spread(before) != spread(class));
     let mut vendors = Vec::new();
     // Those whose copies may have to lie elsewhere.
@@ -79,7 +104,9 @@ fn would_be<R: Read>(
         if !asked.without.contains(&row.vendor) && (is_spread_anew || is_barred) {
             walked.push(row.vendor);
         }
-        vendors.push((row.vendor, why.as_ref().map(Into::into)));
+        let site = Site::new(&row, query::vendor_trust(step, row.vendor)?);
+        let limited = Limits::of(class).excludes(&[], site).map(|it| (it.verdict(), 0));
+        vendors.push((row.vendor, why.as_ref().map(Into::into).or(limited)));
     }
     walked.sort_unstable();
     walked.dedup();

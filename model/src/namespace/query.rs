@@ -2,7 +2,7 @@
 //! [`super::locate`]'s, listing [`super::list`]'s, and the FAT answers for itself.
 
 use crate::fat;
-use crate::fat::rows::{ClassRow1, RoomRow, RoomRow1};
+use crate::fat::rows::{ClassRow1, CopyPlace, RoomRow, RoomRow1, Selection};
 use crate::ids::{BucketId, UserId, VersionName};
 use crate::limits::{LIST_PAGE_KEYS_MAX, LIST_SCAN_ROWS_MAX};
 use crate::namespace::keys;
@@ -19,6 +19,7 @@ use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use crate::wire::metad::{
     Answer, BucketSettings, ByteRange, Found, ObjectAnswer, PageSize, Query, UploadedPart,
 };
+use crate::wire::trust::TrustQuery;
 use bytes::Bytes;
 use std::ops::{Bound, ControlFlow};
 
@@ -94,8 +95,11 @@ pub fn answer(rows: &impl Read, query: &Query) -> Result<Answer, StoreError> {
         Query::Classes => Answer::Classes(fat::query::classes(rows)?.iter().map(ClassRow1::from).collect()),
         Query::Past(asked) => Answer::Past(fat::query::past(rows, asked)?, fat::past::since(rows)?),
         Query::Moves(places) => Answer::Moves(fat::query::moves(rows, places)?),
-        Query::WhatIf(asked) => Answer::WhatIf(fat::what_if::answer(rows, asked)?.map(Box::new)),
-        Query::Selections(places) => Answer::Selections(fat::query::selections(rows, places)?),
+        Query::WhatIf(asked) => {
+            Answer::WhatIf(fat::what_if::answer_before_level_7(rows, asked)?.map(Box::new))
+        }
+        Query::Selections(places) => Answer::Selections(selections_before_level_7(rows, places)?),
+        Query::Trust(asked) => trust(rows, asked)?,
         Query::SoleCopies { vendor, after } => {
             let (sole, next) = fat::moves::sole_copies(rows, *vendor, *after)?;
             Answer::SoleCopies(sole, next)
@@ -262,6 +266,23 @@ fn upload_parts(
         })
     });
     Ok((numbered.collect::<Result<_, StoreError>>()?, more))
+}
+
+fn trust(rows: &impl Read, asked: &TrustQuery) -> Result<Answer, StoreError> {
+    Ok(match asked {
+        TrustQuery::Vendors => Answer::Trust(fat::query::vendors_trust(rows)?),
+        TrustQuery::WhatIf(asked) => Answer::WhatIf(fat::what_if::answer(rows, asked)?.map(Box::new)),
+        TrustQuery::Selections(places) => Answer::Selections(fat::query::selections(rows, places)?),
+    })
+}
+
+fn selections_before_level_7(
+    rows: &impl Read,
+    places: &[CopyPlace],
+) -> Result<Vec<Vec<Selection>>, StoreError> {
+    let mut selections = fat::query::selections(rows, places)?;
+    selections.iter_mut().flatten().for_each(Selection::downgrade);
+    Ok(selections)
 }
 
 fn usage(rows: &impl Read, buckets: &[BucketId]) -> Result<Vec<BucketUsageRow>, StoreError> {

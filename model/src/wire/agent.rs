@@ -279,7 +279,7 @@ follows!(Heartbeat4 after Heartbeat3, level 4);
 pub struct Directory {
     /// Differs when anything else here does; never 0.
     pub revision: u64,
-    /// Address of every vendor that has one and is not shut out, by id.
+    /// The addresses of the vendors that this vendor may have to send chunks to, by id.
     pub vendors: Vec<(VendorId, String)>,
     /// Addresses of the metadata nodes.
     pub metad: Vec<String>,

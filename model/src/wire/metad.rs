@@ -8,9 +8,9 @@ mod reserve;
 mod what_if;
 
 use crate::cluster_time::ClusterTime;
-use crate::codec::{extends, follows, versioned};
+use crate::codec::{follows, versioned};
 use crate::command::{Reply, SessionCommand};
-use crate::fat::rows::{ClassRow, ClassRow1, ClassRow2, InlineRow, LeaseRow, VendorRow};
+use crate::fat::rows::{ClassRow, ClassRow1, ClassRow2, ClassRow3, InlineRow, LeaseRow, VendorRow};
 use crate::ids::{ClusterId, Epoch, KekId, LeaseId, ReservationId, SessionId, UserId, VendorId};
 use crate::wire::agent::DamagedCopy;
 use crate::wire::chunk::{Grant, PublicKey};
@@ -27,7 +27,7 @@ pub use question::{
     UploadsReply, UploadsRequest, UserObjectsAfter, VersionsReply, VersionsRequest,
 };
 pub use reserve::{ReserveRequest, ReserveRequest1};
-pub use what_if::{WhatIf, WouldBe, WouldHold, WouldMove};
+pub use what_if::{WhatIf, WhatIf1, WouldBe, WouldHold, WouldMove};
 
 /// Opens a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -108,16 +108,42 @@ pub struct RenewSessionReply3 {
     /// See [`RenewSessionReply::vendors`].
     pub vendors: Vec<VendorInfo>,
     /// See [`RenewSessionReply::classes`].
-    pub classes: Vec<ClassRow>,
+    pub classes: Vec<ClassRow3>,
     /// See [`RenewSessionReply::inline`].
     pub inline: InlineRow,
     /// See [`RenewSessionReply::format_level`].
     pub format_level: u32,
 }
 
-extends!(RenewSessionReply3 {
-    cluster_time, index, leases, vendors, classes, inline, format_level
-} by RenewSessionReply { traffic: Vec::new(), trust: TrustRules::default() });
+impl From<RenewSessionReply3> for RenewSessionReply {
+    fn from(old: RenewSessionReply3) -> Self {
+        Self {
+            cluster_time: old.cluster_time,
+            index: old.index,
+            leases: old.leases,
+            vendors: old.vendors,
+            classes: old.classes.into_iter().map(ClassRow::from).collect(),
+            inline: old.inline,
+            format_level: old.format_level,
+            traffic: Vec::new(),
+            trust: TrustRules::default(),
+        }
+    }
+}
+
+impl From<&RenewSessionReply> for RenewSessionReply3 {
+    fn from(new: &RenewSessionReply) -> Self {
+        Self {
+            cluster_time: new.cluster_time,
+            index: new.index,
+            leases: new.leases.clone(),
+            vendors: new.vendors.clone(),
+            classes: new.classes.iter().map(ClassRow3::from).collect(),
+            inline: new.inline.clone(),
+            format_level: new.format_level,
+        }
+    }
+}
 
 /// [`RenewSessionReply`] at format level 3.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -143,7 +169,7 @@ impl From<RenewSessionReply2> for RenewSessionReply3 {
             index: old.index,
             leases: old.leases,
             vendors: old.vendors,
-            classes: old.classes.into_iter().map(ClassRow::from).collect(),
+            classes: old.classes.into_iter().map(ClassRow3::from).collect(),
             inline: old.inline,
             format_level: 0,
         }

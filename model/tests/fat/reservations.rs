@@ -12,6 +12,7 @@ use ullage_model::fat::choice::{Choice, VendorLoad, recalling_helps};
 use ullage_model::fat::reservation::spread::{self, Change, Search};
 use ullage_model::fat::reservation::{self, NewReservation, ReservationState};
 use ullage_model::fat::rows::{ClassRow, ReservationRow, VendorState};
+use ullage_model::fat::trust::Site;
 use ullage_model::fat::{fits, query};
 use ullage_model::ids::{LeaseId, ReservationId, SessionId, UserId, VendorId};
 use ullage_model::limits::{
@@ -622,9 +623,13 @@ fn it_is_used_up_to_the_last_chunk() {
         let zone: BTreeMap<VendorId, &str> = stands.collect();
         for number in 0..chunks {
             let rooms = row(&world, id).rooms;
-            let spaces = rooms
-                .iter()
-                .map(|room| (Some(("", zone[&room.vendor])), room.bytes));
+            let spaces = rooms.iter().map(|room| {
+                let site = Site {
+                    zone: Some(("", zone[&room.vendor])),
+                    ..Site::default()
+                };
+                (site, room.bytes)
+            });
             let urgency = fits::urgency(&class, &spaces.collect::<Vec<_>>());
             let mut rooms: Vec<_> = urgency.into_iter().zip(rooms).collect();
             rooms.sort_by_key(|(urgency, room)| std::cmp::Reverse((*urgency, room.bytes)));

@@ -6,8 +6,8 @@ use ullage_model::cluster_time::{ClusterTime, WallTime};
 use ullage_model::command::{Actor, AddCopy, BucketRef, Command, SessionCommand, SliceCommand};
 use ullage_model::fat::reservation::NewReservation;
 use ullage_model::fat::rows::{
-    AuditOutcome, Audits, Bounds, ChunkNote, ClassRow, CopyPlace, LeaseOriginRow, MoveReason, Owed,
-    ReservationRow, ReservedRoom, Selection, StandingRow, Verdict, Weighed,
+    AuditOutcome, Audits, Bounds, ChunkNote, ClassRow, ClassRow3, CopyPlace, LeaseOriginRow, MoveReason,
+    Owed, ReservationRow, ReservedRoom, Selection, StandingRow, Verdict, Weighed,
 };
 use ullage_model::ids::{BucketId, ReservationId, UserId, VendorId};
 use ullage_model::namespace::rows::Metadata;
@@ -45,9 +45,11 @@ fn bounds_and_selections() {
             regions: vec!["eu-*".to_owned()],
             max_latency_ms: Some(30),
             min_availability: Some(999_000),
+            max_copies_per_owner: None,
         },
         ..class(3, 2)
     };
+    let bounded = ClassRow3::from(&bounded);
     check("full", &bounded);
     check("set-class-bounds", &Command::SetClassBounds(bounded));
     let place = CopyPlace { blob: BLOB, index: 7 };

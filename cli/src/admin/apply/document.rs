@@ -66,6 +66,8 @@ pub(super) struct Class {
     pub(super) max_latency: Option<u64>,
     #[serde(alias = "minAvailability", deserialize_with = "units::share")]
     pub(super) min_availability: Option<u32>,
+    #[serde(alias = "maxCopiesPerOwner")]
+    pub(super) max_copies_per_owner: Option<u32>,
 }
 
 /// A policy with a name.

@@ -140,6 +140,10 @@ fn change_of_class(name: &str, wanted: &Class, known: Option<&Value>) -> anyhow:
             "min_availability",
             wanted.min_availability.map(|parts| json!(units::as_share(parts))),
         ),
+        (
+            "max_copies_per_owner",
+            wanted.max_copies_per_owner.map(Value::from),
+        ),
     ] {
         let value = setting(name, wanted, Value::Null);
         if !value.is_null() {

@@ -23,6 +23,7 @@ pub(super) struct Class {
     max_latency_ms: Option<u32>,
     /// 0 to 1.
     min_availability: Option<f64>,
+    max_copies_per_owner: Option<u32>,
     settings_version: u64,
 }
 
@@ -40,6 +41,7 @@ impl From<ClassRow> for Class {
             regions: row.bounds.regions,
             max_latency_ms: row.bounds.max_latency_ms,
             min_availability: row.bounds.min_availability.map(units::as_share),
+            max_copies_per_owner: row.bounds.max_copies_per_owner,
             settings_version: row.settings_version,
         }
     }
@@ -64,9 +66,31 @@ pub(super) struct ClassRule {
     max_latency_ms: Option<u64>,
     #[serde(default, deserialize_with = "units::share")]
     min_availability: Option<u32>,
+    /// `null` removes the limit. Without the field the stored limit stays, because older clients do not know it.
+    #[serde(default)]
+    max_copies_per_owner: OwnerLimit,
+}
+
+/// The field `max_copies_per_owner` of a [`ClassRule`].
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[serde(from = "Option<u32>")]
+enum OwnerLimit {
+    #[default]
+    Absent,
+    Given(Option<u32>),
+}
+
+impl From<Option<u32>> for OwnerLimit {
+    fn from(most: Option<u32>) -> Self {
+        Self::Given(most)
+    }
 }
 
 impl ClassRule {
+    pub(super) fn has_owner_limit(&self) -> bool {
+        matches!(self.max_copies_per_owner, OwnerLimit::Given(_))
+    }
+
     pub(super) fn says_least(&self) -> bool {
         self.least.is_some()
     }
@@ -86,6 +110,10 @@ impl ClassRule {
                 regions: self.regions.unwrap_or_default(),
                 max_latency_ms: self.max_latency_ms.map(|ms| ms.try_into().unwrap_or(u32::MAX)),
                 min_availability: self.min_availability,
+                max_copies_per_owner: match self.max_copies_per_owner {
+                    OwnerLimit::Given(most) => most,
+                    OwnerLimit::Absent => None,
+                },
             },
         }
     }
@@ -116,6 +144,7 @@ pub(super) struct ClassUpdate {
     max_latency_ms: Option<u64>,
     #[serde(deserialize_with = "units::share")]
     min_availability: Option<u32>,
+    max_copies_per_owner: Option<u32>,
     /// The names of fields that return to their defaults.
     clear: Vec<String>,
 }
@@ -134,6 +163,9 @@ impl ClassUpdate {
             self.regions.map(ClassChange::Regions),
             latency.map(Some).map(ClassChange::MaxLatencyMs),
             self.min_availability.map(Some).map(ClassChange::MinAvailability),
+            self.max_copies_per_owner
+                .map(Some)
+                .map(ClassChange::MaxCopiesPerOwner),
         ];
         let mut changes: Vec<ClassChange> = named.into_iter().flatten().collect();
         for field in &self.clear {
@@ -145,6 +177,7 @@ impl ClassUpdate {
                 "regions" => ClassChange::Regions(Vec::new()),
                 "max_latency_ms" => ClassChange::MaxLatencyMs(None),
                 "min_availability" => ClassChange::MinAvailability(None),
+                "max_copies_per_owner" => ClassChange::MaxCopiesPerOwner(None),
                 _ => {
                     return Err(AdminError::invalid(format!(
                         "{field:?} is not a constraint that can be cleared"

@@ -16,6 +16,7 @@ mod room;
 mod routes;
 mod settlement;
 pub(super) mod targets;
+mod trust;
 mod users;
 
 use super::error::{AdminError, Result};
@@ -110,6 +111,8 @@ impl AdminApi {
             Route::UpdateClass(name) => json(&classes::update(call, name).await?),
             Route::DeleteClass(name) => json(&classes::delete(call, name).await?),
             Route::ApprovePrice(vendor) => json(&prices::approve(call, vendor).await?),
+            Route::SetOwner(vendor) => json(&trust::set_owner(call, vendor).await?),
+            Route::SetProbation(vendor) => json(&trust::set_probation(call, vendor).await?),
             Route::PriceApproval => json(&prices::setting(call).await?),
             Route::SetPriceApproval => json(&prices::configure(call).await?),
             Route::Reservations => json(&reservations::list(call).await?),

@@ -6,6 +6,7 @@ use super::handlers::document;
 use crate::api::audit::{AUDIT, AuditLine};
 use serde::{Deserialize, Serialize};
 use tracing::info;
+use ullage_model::fat::trust::Terms;
 use ullage_model::ids::VendorId;
 use ullage_model::limits::NAME_BYTES_MAX;
 use ullage_model::wire::enrol::{INVITE_MS_DEFAULT, INVITE_MS_MAX};
@@ -73,6 +74,9 @@ struct NewLeader {
 struct NewInvitation {
     #[serde(default, deserialize_with = "units::milliseconds")]
     life_ms: Option<u64>,
+    owner: Option<String>,
+    /// Puts the vendor on probation until it has passed this many audits.
+    probation_audits: Option<u32>,
 }
 
 /// `/v1/invitations`: the token is told here and nowhere else.
@@ -80,6 +84,8 @@ struct NewInvitation {
 pub(super) struct Invitation {
     token: String,
     life_ms: u64,
+    owner: Option<String>,
+    probation_audits: Option<u32>,
 }
 
 /// The answer to a vendor that was shut out.
@@ -139,8 +145,17 @@ pub(super) async fn invite(call: &Call) -> Result<Invitation> {
             "an invitation lives for up to {days} days"
         )));
     }
-    let token = call.store.invite(life_ms).await?.to_text();
-    Ok(Invitation { token, life_ms })
+    let terms = Terms {
+        owner: new.owner,
+        probation_audits: new.probation_audits,
+    };
+    let token = Box::pin(call.store.invite_with(life_ms, terms.clone())).await?;
+    Ok(Invitation {
+        token: token.to_text(),
+        life_ms,
+        owner: terms.owner,
+        probation_audits: terms.probation_audits,
+    })
 }
 
 pub(super) async fn revoke(call: &Call, vendor: VendorId) -> Result<Revoked> {

@@ -9,6 +9,7 @@ use crate::cluster::paths::PathView;
 use serde::Serialize;
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::fat::rows::{LeaseRow, LeaseState, LeaseVendorRow, RoomRow, VendorRow, VendorState};
+use ullage_model::fat::trust::Probation;
 use ullage_model::ids::{DeviceId, VendorId};
 use ullage_model::namespace::lifecycle::LifecycleStatus;
 use ullage_model::wire::agent::DeviceState;
@@ -116,6 +117,10 @@ pub(super) struct Vendor {
     pub(super) leaving: Option<String>,
     address: String,
     owner: String,
+    /// Whether the operator assigned `owner`. Otherwise it is the vendor's own claim, which placement ignores.
+    pub(super) owner_assigned: bool,
+    /// `null` if it is not on probation.
+    pub(super) probation: Option<Probation>,
     region: String,
     zone: String,
     rack: String,
@@ -183,6 +188,8 @@ impl Vendor {
             leaving: None,
             address: row.characteristics.address,
             owner: row.characteristics.owner,
+            owner_assigned: false,
+            probation: None,
             region: row.characteristics.region,
             zone: row.characteristics.zone,
             rack: row.characteristics.rack,

@@ -154,6 +154,8 @@ async fn supposed(call: &Call) -> Result<ClassRow> {
     }
     class.bounds.min_availability =
         read(call, "min_availability", parse_share)?.or(class.bounds.min_availability);
+    class.bounds.max_copies_per_owner =
+        read(call, "max_copies_per_owner", number)?.or(class.bounds.max_copies_per_owner);
     Ok(class)
 }
 

@@ -44,7 +44,18 @@ pub(super) async fn routes(
     }
     let roles = placements.iter().map(|it| role(context, view, it.vendor));
     let roles = futures::future::join_all(roles).await;
-    group(placements.into_iter().zip(roles))
+    group(placements.into_iter().zip(roles), |from, to| {
+        may_forward(view, from.vendor, to.vendor)
+    })
+}
+
+/// A vendor knows only the addresses of the vendors that it may forward to.
+fn may_forward(view: &View, from: VendorId, to: VendorId) -> bool {
+    let vendors = view.vendors.get(&from).zip(view.vendors.get(&to));
+    vendors.is_some_and(|(sender, next)| {
+        view.trust
+            .may_forward(&sender.row, view.traffic.get(&from), &next.row)
+    })
 }
 
 /// A route of its own for each copy.
@@ -52,16 +63,20 @@ pub(super) fn direct(placements: Vec<Placement>) -> Vec<Vec<Placement>> {
     placements.into_iter().map(|placement| vec![placement]).collect()
 }
 
-fn group<T>(copies: impl Iterator<Item = (T, Role)>) -> Vec<Vec<T>> {
-    let (mut chain, mut last_hop, mut routes) = (Vec::new(), None, Vec::new());
+fn group<T>(copies: impl Iterator<Item = (T, Role)>, may_forward: impl Fn(&T, &T) -> bool) -> Vec<Vec<T>> {
+    let (mut chain, mut others): (Vec<T>, Vec<(T, Role)>) = (Vec::new(), Vec::new());
+    let follows = |chain: &[T], copy: &T| chain.last().is_none_or(|last| may_forward(last, copy));
     for (copy, role) in copies {
         match role {
-            Role::Forwarder => chain.push(copy),
-            Role::LastHop if last_hop.is_none() => last_hop = Some(copy),
-            Role::LastHop | Role::Direct => routes.push(vec![copy]),
+            Role::Forwarder if follows(&chain, &copy) => chain.push(copy),
+            _ => others.push((copy, role)),
         }
     }
-    chain.extend(last_hop);
+    let last_hop = others
+        .iter()
+        .position(|(copy, role)| *role == Role::LastHop && follows(&chain, copy));
+    chain.extend(last_hop.map(|at| others.remove(at).0));
+    let mut routes: Vec<Vec<T>> = others.into_iter().map(|(copy, _)| vec![copy]).collect();
     if !chain.is_empty() {
         routes.insert(0, chain);
     }
@@ -85,10 +100,8 @@ async fn role(context: &GatewayContext, view: &View, vendor: VendorId) -> Role {
     }
     let rate = |way| context.flows.rate(vendor, way);
     let role = role_by_rates(is_near(context, vendor), rate(Way::Write), rate(Way::Read));
-    // A vendor on probation is not given the addresses of the others.
-    let must_not_forward = limits.upload_rate.is_some()
-        || limits.monthly_limit.is_some()
-        || view.trust.on_probation.contains(&vendor);
+    // A vendor that may forward at all may forward to one like itself.
+    let must_not_forward = !may_forward(view, vendor, vendor);
     match role {
         Role::Forwarder if must_not_forward => Role::LastHop,
         role => role,
@@ -151,11 +164,19 @@ mod tests {
 
     #[test]
     fn a_chain_ends_with_at_most_one_vendor_that_does_not_forward() {
-        let routes = |roles: &[super::Role]| group((1..).zip(roles.iter().copied()));
+        let routes = |roles: &[super::Role]| group((1..).zip(roles.iter().copied()), |_, _| true);
         assert_eq!(routes(&[Forwarder, Forwarder, Forwarder]), [[1, 2, 3]]);
         assert_eq!(routes(&[LastHop, Direct, Forwarder]), [vec![3, 1], vec![2]]);
         assert_eq!(routes(&[LastHop, LastHop, Direct]), [[1], [2], [3]]);
         assert_eq!(routes(&[Direct, Direct]), [[1], [2]]);
+    }
+
+    #[test]
+    fn a_chain_has_only_hops_that_may_be_forwarded_to() {
+        let same_owner = |from: &u32, to: &u32| from % 2 == to % 2;
+        let routes = |roles: &[super::Role]| group((1..).zip(roles.iter().copied()), same_owner);
+        assert_eq!(routes(&[Forwarder, Forwarder, Forwarder]), [vec![1, 3], vec![2]]);
+        assert_eq!(routes(&[Forwarder, LastHop, LastHop]), [vec![1, 3], vec![2]]);
     }
 
     #[test]

@@ -8,11 +8,11 @@ use crate::data::put::plan::Plan;
 use crate::data::put::readiness::Readiness;
 use crate::error::Error;
 use crate::limits::ROOM_WAIT;
-use std::collections::BTreeSet;
 use std::time::Duration;
 use ullage_model::fat::fits::{self, Space};
 use ullage_model::fat::placement;
 use ullage_model::fat::rows::{ClassRow, VendorState};
+use ullage_model::fat::trust::{Limits, Site};
 use ullage_model::ids::{ChunkId, VendorId};
 use ullage_model::units::room_bound;
 
@@ -147,7 +147,8 @@ fn runs_low(plan: &Plan, room: u64) -> bool {
     let roomy = plan.session.with_room(rooms, class, room.saturating_mul(2));
     let view = plan.session.view();
     let rows = roomy.iter().filter_map(|(vendor, _)| view.vendors.get(vendor));
-    let narrow = roomy.len() < class.copies as usize
+    let sites = view.sites(roomy.iter().map(|(vendor, _)| vendor));
+    let narrow = Limits::of(class).capacity(&[], &sites) < class.copies as usize
         || placement::zones(rows.map(|info| &info.row)) < placement::least_zones(class);
     // The leader named all that there were a moment ago.
     let lately = |(opened, _): &(Duration, Vec<VendorId>)| now.local.saturating_sub(*opened) < WIDENED_AFTER;
@@ -186,7 +187,8 @@ fn take(engine: &Engine, plan: &Plan, room: u64, wanted: Wanted<'_>) -> Option<(
                 .paths
                 .is_away(**vendor, view.state(**vendor), now.local)
     };
-    let there = newest.iter().filter(is_there).count();
+    let there = view.sites(newest.iter().filter(is_there));
+    let there = Limits::of(&plan.class).capacity(&view.sites(wanted.kept), &there);
     let wanted = Wanted {
         // Who is there and has no room left in the leases held gets new ones.
         least: if there < wanted.copies {
@@ -270,7 +272,10 @@ fn order(
 fn most_urgent_first(class: &ClassRow, view: &View, order: &mut [Candidate], with_room: &[(VendorId, u64)]) {
     let space = |(vendor, unused): &(VendorId, u64)| {
         let info = view.vendors.get(vendor);
-        (info.and_then(|info| placement::zone(&info.row)), *unused)
+        (
+            info.map(|info| view.trust.site(&info.row)).unwrap_or_default(),
+            *unused,
+        )
     };
     let spaces: Vec<Space<'_>> = with_room.iter().map(space).collect();
     let urgency = fits::urgency(class, &spaces);
@@ -302,37 +307,23 @@ fn choose(
     None
 }
 
-/// The first vendors of `order` that make all of `wanted.copies` possible under the class's rule of zones.
+/// The first vendors of `order` that make all of `wanted.copies` possible under the class's rule of zones and its [`Limits`].
 fn choose_all(
     class: &ClassRow,
     view: &View,
     order: &[Candidate],
     wanted: Wanted<'_>,
 ) -> Option<Vec<(VendorId, u16)>> {
-    let row_of = |vendor: &VendorId| view.vendors.get(vendor).map(|info| &info.row);
-    let kept = wanted.kept.iter().filter_map(row_of);
-    let mut zones: BTreeSet<(&str, &str)> = kept.filter_map(placement::zone).collect();
-    let least_zones = placement::fewest_zones(class, wanted.kept.len() + wanted.copies);
-    let mut chosen = Vec::with_capacity(wanted.copies);
-    for &Candidate { vendor, score, .. } in order {
-        if chosen.len() == wanted.copies {
-            break;
-        }
-        // One that the class does not pay for any more, since its room was locked, is passed over.
-        let Some(row) = row_of(&vendor).filter(|row| placement::check_terms(class, row).is_ok()) else {
-            continue;
-        };
-        let zone = placement::zone(row);
-        let zones_missing = least_zones.saturating_sub(zones.len());
-        let copies_missing = wanted.copies - chosen.len();
-        // A vendor that names no zone counts for none.
-        if zones_missing >= copies_missing && zone.is_none_or(|zone| zones.contains(&zone)) {
-            continue;
-        }
-        zones.extend(zone);
-        chosen.push((vendor, score));
-    }
-    (chosen.len() == wanted.copies && zones.len() >= least_zones).then_some(chosen)
+    // One that the class does not pay for any more, since its room was locked, is passed over.
+    let allowed = order.iter().filter_map(|candidate| {
+        let row = &view.vendors.get(&candidate.vendor)?.row;
+        placement::check_terms(class, row).ok()?;
+        Some(((candidate.vendor, candidate.score), view.trust.site(row)))
+    });
+    let (vendors, sites): (Vec<(VendorId, u16)>, Vec<Site<'_>>) = allowed.unzip();
+    let zones = placement::fewest_zones(class, wanted.kept.len() + wanted.copies);
+    let chosen = Limits::of(class).select(&view.sites(wanted.kept), &sites, wanted.copies, zones)?;
+    Some(chosen.into_iter().map(|at| vendors[at]).collect())
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a weight needs no more than 53 bits")]

@@ -5,6 +5,7 @@ use crate::cluster::session::View;
 use std::cmp::Reverse;
 use ullage_model::fat::placement;
 use ullage_model::fat::rows::{ClassRow, Selection, Verdict, Weighed};
+use ullage_model::fat::trust::Limits;
 use ullage_model::ids::VendorId;
 use ullage_model::limits::WEIGHED_KEPT;
 
@@ -75,6 +76,9 @@ impl Weighing<'_> {
             0 => Vec::new(),
             _ => self.stored.iter().filter_map(zone_of).collect(),
         };
+        let stored = view.sites(self.stored);
+        let excluded =
+            |vendor: &VendorId| Limits::of(class).excludes(&stored, view.trust.site(row_of(vendor)?));
         let weigh = |vendor: VendorId, score: u16, why: Option<Discarded>| {
             let mut figure = 0;
             let verdict = if self.stored.contains(&vendor) {
@@ -87,6 +91,8 @@ impl Weighing<'_> {
                 let verdict;
                 (verdict, figure) = (&unfit).into();
                 verdict
+            } else if let Some(limit) = excluded(&vendor) {
+                limit.verdict()
             } else {
                 match why {
                     Some(Discarded::Busy | Discarded::TrafficLimit(_)) => Verdict::Busy,

@@ -8,18 +8,20 @@ use ullage_model::codec::Versioned as _;
 use ullage_model::command::{Command, Reply, SessionCommand};
 use ullage_model::fat::class::BOUNDS_LEVEL;
 use ullage_model::fat::rows::{
-    Bounds, ClassRow, ClassRow1, ClassRow2, CopyPlace, LeaseRow, LeaseVendorRow, MoveNote, RoomRow, RoomRow1,
-    Selection, VendorRow, VendorState,
+    Bounds, ClassRow, ClassRow1, ClassRow2, ClassRow3, CopyPlace, LeaseRow, LeaseVendorRow, MoveNote,
+    RoomRow, RoomRow1, Selection, VendorRow, VendorState,
 };
+use ullage_model::fat::trust::TRUST_LEVEL;
 use ullage_model::ids::{CopyId, UserId, VendorId};
 use ullage_model::limits::LIST_PAGE_KEYS_MAX;
 use ullage_model::namespace::objects::{UNREADABLE_LEVEL, UnreadableObject};
 use ullage_model::namespace::rows::{BucketRow, Quota, UserPolicy, UserRow, VersionRow};
-use ullage_model::rejection::Rejection;
+use ullage_model::rejection::{Rejection, check_level};
 use ullage_model::wire::enrol::{InviteRequest, JoinToken};
 use ullage_model::wire::members::{MembersReply, MembersRequest};
-use ullage_model::wire::metad::{Answer, Query, StatusReply, UserObjectsAfter, WhatIf, WouldBe};
+use ullage_model::wire::metad::{Answer, Query, StatusReply, UserObjectsAfter, WhatIf, WhatIf1, WouldBe};
 use ullage_model::wire::scrub::{ScrubRequest, ScrubResponse};
+use ullage_model::wire::trust::TrustQuery;
 use ullage_model::wire::upkeep::UpkeepReply;
 
 /// A page of objects: (bucket name, key, version), and where to go on.
@@ -256,7 +258,7 @@ impl Store {
         let command = match self.upkeep().await?.chunks {
             // One that has been at its level for a moment only may not have told yet.
             Some(_) if self.view().format_level >= BOUNDS_LEVEL || class.bounds != Bounds::default() => {
-                Command::SetClassBounds(class)
+                Command::SetClassBounds(ClassRow3::from(&class))
             }
             Some(_) => Command::SetClassRow(ClassRow2::from(&class)),
             None if class.bounds != Bounds::default() => {
@@ -311,7 +313,11 @@ impl Store {
     /// # Errors
     /// When the metadata service does not answer.
     pub async fn selections(&self, places: Vec<CopyPlace>) -> Result<Vec<Vec<Selection>>, Error> {
-        let answer = self.query(Query::Selections(places)).await?;
+        let query = match self.view().format_level >= TRUST_LEVEL {
+            true => Query::Trust(TrustQuery::Selections(places)),
+            false => Query::Selections(places),
+        };
+        let answer = self.query(query).await?;
         expect_answer!(answer, Answer::Selections(selections) => selections, "selections")
     }
 
@@ -320,7 +326,18 @@ impl Store {
     /// # Errors
     /// `Rejected` when there could be no such class, or that the metadata service does not answer.
     pub async fn what_if(&self, asked: WhatIf) -> Result<WouldBe, Error> {
-        let answer = self.query(Query::WhatIf(Box::new(asked))).await?;
+        let level = self.view().format_level;
+        let query = if level >= TRUST_LEVEL || asked.class.bounds.max_copies_per_owner.is_some() {
+            check_level(level, TRUST_LEVEL)?;
+            Query::Trust(TrustQuery::WhatIf(Box::new(asked)))
+        } else {
+            Query::WhatIf(Box::new(WhatIf1 {
+                class: ClassRow3::from(&asked.class),
+                bytes: asked.bytes,
+                without: asked.without,
+            }))
+        };
+        let answer = self.query(query).await?;
         let told = expect_answer!(answer, Answer::WhatIf(told) => told, "what if")?;
         Ok(*told.map_err(Error::Rejected)?)
     }

@@ -1,20 +1,18 @@
 //! The cluster itself: its rows, its members, its keys, its classes, and numbers for status.
 
 use super::release::queued;
-use super::{count, live_sessions, select, vendor_rows};
+use super::{count, live_sessions, select};
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::fat::class::{BUILT_IN, BUILT_IN_LEVEL, built_in};
 use crate::fat::cluster::STANDARD;
 use crate::fat::keys;
 use crate::fat::rows::{
     BackupRow, ClassRow, ClusterRow, CountersRow, FoundedRow, InlineRow, InviteRow, MemberRow, QuarantineRow,
-    VendorState,
 };
 use crate::ids::{Digest, Epoch, KekId, Life};
 use crate::limits::BACKLOG_COUNTED_MAX;
 use crate::step::ReadRows;
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
-use crate::wire::agent::Directory;
 use crate::wire::chunk::PublicKey;
 use bytes::Bytes;
 use std::ops::ControlFlow;
@@ -210,20 +208,15 @@ pub fn classes(rows: &impl Read) -> Result<Vec<ClassRow>, StoreError> {
     )
 }
 
-/// Where vendors and metadata nodes are reached.
+/// The addresses of the metadata nodes.
 ///
 /// # Errors
 /// When the store fails.
-pub fn directory(rows: &impl Read) -> Result<Directory, StoreError> {
-    let vendors = vendor_rows(rows)?
-        .into_iter()
-        .filter(|row| row.state != VendorState::Revoked && !row.characteristics.address.is_empty())
-        .map(|row| (row.vendor, row.characteristics.address));
+pub fn member_addresses(rows: &impl Read) -> Result<Vec<String>, StoreError> {
     let nodes = members(rows)?
         .into_iter()
-        .filter(|row| row.left.is_none() && !row.address.is_empty())
-        .map(|row| row.address);
-    Ok(Directory::new(vendors.collect(), nodes.collect()))
+        .filter(|row| row.left.is_none() && !row.address.is_empty());
+    Ok(nodes.map(|row| row.address).collect())
 }
 
 /// Numbers for status.

@@ -11,6 +11,7 @@ mod past;
 mod release;
 mod reservations;
 mod sessions;
+mod trust;
 mod upkeep;
 mod vendors;
 
@@ -18,8 +19,9 @@ pub use accounts::{availability, open_accounts, settled_accounts};
 pub use audits::{any_copy, distrusted, owed_copy, standing, standings};
 pub use checkout::{checkout, with_receipts};
 pub use cluster::{
-    Counts, backup_time, class, classes, cluster, cluster_time, counters, counts, defined_class, directory,
-    inline, invite, invites, is_unused, issuers, kek_value, keks, life, member, members, quarantine_ends,
+    Counts, backup_time, class, classes, cluster, cluster_time, counters, counts, defined_class, inline,
+    invite, invites, is_unused, issuers, kek_value, keks, life, member, member_addresses, members,
+    quarantine_ends,
 };
 pub use earnings::earnings;
 pub use leases::{
@@ -33,6 +35,7 @@ pub use release::{
 };
 pub use reservations::{lease_origin, reservation, reservations};
 pub use sessions::{has_sessions, live_sessions, safe_erase_index, session, sessions};
+pub use trust::{probation, sites, trust_rules, vendor_trust, vendors_trust};
 pub use upkeep::{
     chunk_counts, compare, copy_place, lacking, moves, selections, survey, unhealthy, vendor_plan,
     vendor_plans,

@@ -90,8 +90,8 @@ pub fn make<R: Read>(
     for row in rows {
         vendors.push(keep(step, &mut rooms, &class, &mut kept, row)?);
     }
-    let spaces = vendors.iter().zip(rows);
-    let spaces = spaces.map(|(vendor, row)| (placement::zone(vendor), row.2));
+    let sites = query::sites(step, &vendors)?;
+    let spaces = sites.into_iter().zip(rows.iter().map(|row| row.2));
     if fits::room_per_copy(&class, spaces) < fits::room_for(&class, new.bytes) {
         let words = format_args!("the vendors chosen cannot keep {} bytes", new.bytes);
         return Err(placement::refused(&class, words).into());

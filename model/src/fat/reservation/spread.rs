@@ -1,11 +1,12 @@
 //! Which vendors keep the room of a reservation: so that whatever is stored under it finds all its copies and zones. Pure; the
-//! leader's choice, which `decide` checks again by the same measure, [`fits::room_per_copy`].
+//! leader's choice, which `decide` checks again by the same measure, [`crate::fat::fits::room_per_copy`].
 
 use super::{HEAD_CHUNKS, effective_class, is_kept_at, leased_of_all, need, state};
 use crate::fat::choice::{Seen, VendorLoad};
-use crate::fat::fits::{self, chunk_room};
+use crate::fat::fits::{Pool, chunk_room};
 use crate::fat::query;
 use crate::fat::rows::{ClassRow, ReservationRow, ReservedRoom, VendorRow};
+use crate::fat::trust::{Limits, Site, TrustRow};
 use crate::fat::{choice, placement};
 use crate::ids::VendorId;
 use crate::limits::VENDORS_PER_RESERVATION;
@@ -31,6 +32,7 @@ pub struct Search<'a> {
 #[derive(Clone, Debug)]
 struct Offer {
     row: VendorRow,
+    trust: TrustRow,
     device_class: String,
     /// Kept for it already, or leased by its owner.
     kept: u64,
@@ -41,6 +43,10 @@ struct Offer {
 }
 
 impl Offer {
+    fn site(&self) -> Site<'_> {
+        Site::new(&self.row, self.trust)
+    }
+
     fn room(&self) -> u64 {
         self.kept.saturating_add(self.free)
     }
@@ -175,6 +181,7 @@ fn offers(
         let kept = held.map_or(0, |held| held.bytes);
         if kept > 0 || free > 0 {
             offers.push(Offer {
+                trust: query::vendor_trust(rows, row.vendor)?,
                 row,
                 device_class,
                 kept,
@@ -184,20 +191,21 @@ fn offers(
         }
     }
     offers.sort_by_key(|offer| (Reverse(offer.kept), Reverse(offer.free), offer.row.vendor));
-    Ok(narrow(offers))
+    Ok(narrow(class, offers))
 }
 
-/// At most as many as one reservation names: zones in turn, so that all that are needed are among them.
-fn narrow(offers: Vec<Offer>) -> Vec<Offer> {
+/// At most as many as one reservation names: zones and owners in turn, so that all that are needed are among them.
+fn narrow(class: &ClassRow, offers: Vec<Offer>) -> Vec<Offer> {
     if offers.len() <= VENDORS_PER_RESERVATION {
         return offers;
     }
     let mut seen = std::collections::BTreeMap::new();
-    let mut turns: Vec<(bool, usize, Offer)> = Vec::with_capacity(offers.len());
-    for offer in offers {
+    let rounds = Limits::of(class).rounds(&offers.iter().map(Offer::site).collect::<Vec<_>>());
+    let mut turns: Vec<(bool, (usize, usize), Offer)> = Vec::with_capacity(offers.len());
+    for (offer, round) in offers.into_iter().zip(rounds) {
         let zone = placement::zone(&offer.row).map(|(region, zone)| (region.to_owned(), zone.to_owned()));
         let turn = seen.entry(zone).or_insert(0usize);
-        turns.push((offer.kept == 0, *turn, offer));
+        turns.push((offer.kept == 0, (round, *turn), offer));
         *turn += 1;
     }
     turns.sort_by_key(|(is_new, turn, _)| (*is_new, *turn));
@@ -207,15 +215,13 @@ fn narrow(offers: Vec<Offer>) -> Vec<Offer> {
 
 /// Gives as much room for each copy as fits, `bytes_per_copy` at most: what is kept already, and of the rest no more than is needed.
 fn spread(class: &ClassRow, mut offers: Vec<Offer>, bytes_per_copy: u64) -> Chosen {
-    let spaces = offers.iter();
-    let spaces = spaces.map(|offer| (placement::zone(&offer.row), offer.room()));
-    let fits = fits::room_per_copy(class, spaces).min(bytes_per_copy);
-    for offer in &mut offers {
-        offer.given = offer.kept.min(fits);
-    }
-    let part = (fits / PARTS).max(chunk_room(class));
-    while let Some((at, bytes)) = next(class, &offers, fits) {
-        offers[at].given += bytes.min(part);
+    let pool = Pool::new(class, offers.iter().map(|offer| (offer.site(), offer.room())));
+    let fits = pool.room_per_copy(class).min(bytes_per_copy);
+    let kept: Vec<u64> = offers.iter().map(|offer| offer.kept.min(fits)).collect();
+    if !give(class, &pool, &mut offers, &kept, fits) {
+        // An owner's share was used up outside the zone that only this owner can cover.
+        let covering = pool.cover_zones(fits, placement::least_zones(class));
+        give(class, &pool, &mut offers, &covering, fits);
     }
     let head = chunk_room(class).saturating_mul(HEAD_CHUNKS);
     offers.sort_by_key(|offer| offer.row.vendor);
@@ -231,9 +237,31 @@ fn spread(class: &ClassRow, mut offers: Vec<Offer>, bytes_per_copy: u64) -> Chos
     }
 }
 
+/// Starts from the amounts `first` and gives more until `fits` bytes have all their copies. Returns whether they have all
+/// their zones.
+fn give(class: &ClassRow, pool: &Pool, offers: &mut [Offer], first: &[u64], fits: u64) -> bool {
+    let mut of_groups = pool.group_limits(fits);
+    for (at, offer) in offers.iter_mut().enumerate() {
+        let spare = &mut of_groups[pool.group[at]];
+        offer.given = first[at].min(u64::try_from(*spare).unwrap_or(u64::MAX));
+        *spare -= u128::from(offer.given);
+    }
+    let part = (fits / PARTS).max(chunk_room(class));
+    loop {
+        let spare = |at: usize| u64::try_from(of_groups[pool.group[at]]).unwrap_or(u64::MAX);
+        let Some((at, bytes)) = next(class, offers, fits, &spare) else {
+            break;
+        };
+        offers[at].given += bytes.min(part);
+        of_groups[pool.group[at]] -= u128::from(bytes.min(part));
+    }
+    let given = Pool::new(class, offers.iter().map(|offer| (offer.site(), offer.given)));
+    given.room_per_copy(class) >= fits
+}
+
 /// Who is to give more, and how much at most, until `fits` bytes have all their copies and zones: of those whose room helps, the one
-/// that has most left.
-fn next(class: &ClassRow, offers: &[Offer], fits: u64) -> Option<(usize, u64)> {
+/// that has most left. `spare` returns how much more the group of an offer may hold.
+fn next(class: &ClassRow, offers: &[Offer], fits: u64, spare: &dyn Fn(usize) -> u64) -> Option<(usize, u64)> {
     let mut zones: BTreeMap<(&str, &str), u64> = BTreeMap::new();
     for offer in offers {
         if let Some(zone) = placement::zone(&offer.row) {
@@ -262,7 +290,7 @@ fn next(class: &ClassRow, offers: &[Offer], fits: u64) -> Option<(usize, u64)> {
         }
     };
     let all = offers.iter().enumerate();
-    all.map(|(at, offer)| (at, helpful(offer)))
+    all.map(|(at, offer)| (at, helpful(offer).min(spare(at))))
         .filter(|(_, bytes)| *bytes > 0)
         .max_by_key(|(at, _)| {
             let offer = &offers[*at];

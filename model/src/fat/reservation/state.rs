@@ -141,9 +141,10 @@ pub(crate) fn free_with_and_without(
         }
         spaces.push((vendor, free, free_without));
     }
+    let trust = query::trust_rules(rows)?;
     Ok((
-        fits::room_per_copy(class, spaces.iter().map(|it| (placement::zone(&it.0), it.1))),
-        fits::room_per_copy(class, spaces.iter().map(|it| (placement::zone(&it.0), it.2))),
+        fits::room_per_copy(class, spaces.iter().map(|it| (trust.site(&it.0), it.1))),
+        fits::room_per_copy(class, spaces.iter().map(|it| (trust.site(&it.0), it.2))),
     ))
 }
 
@@ -197,8 +198,8 @@ impl ReservationState {
                 vendors.push((vendor, room.bytes));
             }
         }
-        let spaces = vendors.iter();
-        let spaces = spaces.map(|(vendor, bytes)| (placement::zone(vendor), *bytes));
+        let sites = query::sites(rows, vendors.iter().map(|(vendor, _)| vendor))?;
+        let spaces = sites.into_iter().zip(vendors.iter().map(|(_, bytes)| *bytes));
         Ok(fits::room_per_copy(class, spaces))
     }
 }

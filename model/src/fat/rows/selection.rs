@@ -63,11 +63,15 @@ pub enum Verdict {
     Unreliable,
     /// It was being drained, or in maintenance.
     Leaving,
+    /// Its owner already had as many copies as the class allows. From format level 7 on.
+    Owner,
+    /// It was on probation, and another such vendor had a copy or the class has only one. From format level 7 on.
+    Probation,
 }
 
 impl Verdict {
     /// All of them.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 17] = [
         Self::Selected,
         Self::Spare,
         Self::Failed,
@@ -83,7 +87,18 @@ impl Verdict {
         Self::Devices,
         Self::Unreliable,
         Self::Leaving,
+        Self::Owner,
+        Self::Probation,
     ];
+
+    /// The closest verdict that releases before format level 7 can decode.
+    #[must_use]
+    pub fn before_level_7(self) -> Self {
+        match self {
+            Self::Owner | Self::Probation => Self::Spare,
+            known => known,
+        }
+    }
 
     /// Its name in outputs.
     #[must_use]
@@ -104,6 +119,8 @@ impl Verdict {
             Self::Devices => "devices",
             Self::Unreliable => "unreliable",
             Self::Leaving => "leaving",
+            Self::Owner => "owner",
+            Self::Probation => "probation",
         }
     }
 }
@@ -127,6 +144,16 @@ impl Selection {
             return Err(Rejection::Invalid(what));
         }
         Ok(())
+    }
+
+    /// Replaces the verdicts that releases before format level 7 cannot decode.
+    pub fn downgrade(&mut self) {
+        for weighed in &mut self.weighed {
+            weighed.verdict = weighed.verdict.before_level_7();
+        }
+        for (verdict, vendors) in std::mem::take(&mut self.others) {
+            self.count(verdict.before_level_7(), vendors);
+        }
     }
 
     /// Counts another vendor that is not named.

@@ -206,6 +206,8 @@ fn asks_all_of(new: &ClassRow, old: &ClassRow) -> bool {
         && new.max_price.unwrap_or(u64::MAX) <= old.max_price.unwrap_or(u64::MAX)
         && (old.bounds.regions.is_empty() || new.bounds.regions == old.bounds.regions)
         && new.bounds.min_availability >= old.bounds.min_availability
+        && new.bounds.max_copies_per_owner.unwrap_or(u32::MAX)
+            <= old.bounds.max_copies_per_owner.unwrap_or(u32::MAX)
 }
 
 /// The versions that refer to the content of a move.

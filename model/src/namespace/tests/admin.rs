@@ -34,7 +34,7 @@ fn with_class(name: &str) -> World {
         name: name.to_owned(),
         ..class()
     };
-    assert_eq!(world.run(&Command::SetClassBounds(row)), Reply::Done);
+    assert_eq!(world.run(&Command::SetClassBounds((&row).into())), Reply::Done);
     world
 }
 

@@ -10,6 +10,7 @@ use crate::fat::rows::{
     CheckoutId, ChunkRow, ClassRow1, CopyPlace, LeaseRow, LeaseVendorRow, MoveNote, PastOf, RoomRow,
     RoomRow1, Selection, SettledRow, StandingRow, VendorRow,
 };
+use crate::fat::trust::{TRUST_LEVEL, TrustRow};
 use crate::ids::{
     BucketId, CopyId, ManifestId, ReservationId, UploadId, UserId, VendorId, VersionId, VersionName,
 };
@@ -29,7 +30,8 @@ use crate::namespace::rows::{
 };
 use crate::namespace::tenant_limits::{LimitsAnswer, LimitsQuery};
 use crate::rejection::{Rejection, check_level};
-use crate::wire::metad::{CheckoutAnswer, PastPage, WhatIf, WouldBe};
+use crate::wire::metad::{CheckoutAnswer, PastPage, WhatIf1, WouldBe};
+use crate::wire::trust::TrustQuery;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -195,7 +197,7 @@ pub enum Query {
         upload: UploadRef,
     },
     /// What would be if …, without storing anything. Answers `Answer::WhatIf`. From format level 5 on.
-    WhatIf(Box<WhatIf>),
+    WhatIf(Box<WhatIf1>),
     /// How vendors stand in audits. Answers `Answer::Standings`. From format level 5 on.
     Standings,
     /// Versions of objects with chunks of which no copy can be read now, by bucket and key after `after`, at most `limit`
@@ -237,6 +239,8 @@ pub enum Query {
     },
     /// Vendors' unapproved price increases. Returns `Answer::Prices`. From format level 7 on.
     Prices,
+    /// About assigned owners, probation and limits per owner. From format level 7 on.
+    Trust(TrustQuery),
 }
 
 /// A bucket as gateways need to know it.
@@ -315,6 +319,7 @@ impl Query {
             | Self::Reports(_) => FEATURES_LEVEL,
             Self::MoveControls => MOVE_CONTROLS_LEVEL,
             Self::Prices => ADMIN_LEVEL,
+            Self::Trust(_) => TRUST_LEVEL,
             Self::BucketDocument { kind, .. } if kind.level() > 1 => kind.level(),
             _ => 0,
         }
@@ -359,6 +364,7 @@ impl Query {
                 | Self::Vendors
                 | Self::Rooms
                 | Self::Prices
+                | Self::Trust(_)
                 | Self::Users
                 | Self::AccessKeys
                 | Self::UsersNamed(_)
@@ -582,6 +588,8 @@ pub enum Answer {
     UnreadableObjects(Vec<UnreadableObject>, Option<UserObjectsAfter>),
     /// Vendors' unapproved price increases.
     Prices(Prices),
+    /// The vendors that have an assigned owner or are on probation, by id.
+    Trust(Vec<(VendorId, TrustRow)>),
 }
 
 /// What there is under a key, or under a version's name.

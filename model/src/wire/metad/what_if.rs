@@ -1,6 +1,6 @@
 //! What would be if …: questions about the FAT that store nothing, and their answers. See [`crate::fat::what_if`].
 
-use crate::fat::rows::{ClassRow, Verdict};
+use crate::fat::rows::{ClassRow, ClassRow3, Verdict};
 use crate::ids::VendorId;
 use serde::{Deserialize, Serialize};
 
@@ -12,6 +12,17 @@ pub struct WhatIf {
     /// Plaintext bytes that would be stored in it; 0 = none.
     pub bytes: u64,
     /// Vendors that would be emptied.
+    pub without: Vec<VendorId>,
+}
+
+/// [`WhatIf`] at format levels 5 and 6.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WhatIf1 {
+    /// See [`WhatIf::class`].
+    pub class: ClassRow3,
+    /// See [`WhatIf::bytes`].
+    pub bytes: u64,
+    /// See [`WhatIf::without`].
     pub without: Vec<VendorId>,
 }
 

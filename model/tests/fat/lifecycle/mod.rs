@@ -91,7 +91,7 @@ impl Store {
                 name: name.to_owned(),
                 ..class(copies, 0)
             };
-            assert_eq!(world.decide(&Command::SetClassBounds(row)), Reply::Done);
+            assert_eq!(world.decide(&Command::SetClassBounds((&row).into())), Reply::Done);
         }
         let mut store = Self {
             session: world.session(),

@@ -270,10 +270,11 @@ fn chunks_of_parts_wait_for_all_who_share_their_blobs_or_their_manifest() {
 fn an_object_skips_what_is_overdue_and_never_goes_back() {
     let mut store = with_source(1);
     for name in ["STANDARD_IA", "GLACIER"] {
-        store.world.decide(&Command::SetClassBounds(ClassRow {
+        let row = ClassRow {
             name: name.to_owned(),
             ..class(2, 0)
-        }));
+        };
+        store.world.decide(&Command::SetClassBounds((&row).into()));
     }
     store.set_rules(&[
         to("STANDARD_IA", "", 30),

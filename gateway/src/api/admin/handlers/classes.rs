@@ -8,6 +8,7 @@ use crate::api::audit::{AUDIT, AuditLine};
 use crate::api::s3::limits::STORAGE_CLASS_BYTES_MAX;
 use tracing::info;
 use ullage_model::admin::AdminCommand;
+use ullage_model::fat::trust::TRUST_LEVEL;
 
 /// All classes.
 pub(super) async fn list(call: &Call) -> Result<Vec<Class>> {
@@ -24,9 +25,15 @@ pub(super) async fn set(call: &Call, name: String) -> Result<Class> {
             "a class's name is 1 to {STORAGE_CLASS_BYTES_MAX} letters, digits, _ and -"
         )));
     }
-    let says_least = rule.says_least();
+    let (says_least, has_owner_limit) = (rule.says_least(), rule.has_owner_limit());
     let row = rule.named(name);
-    call.store.set_class(row.clone(), says_least).await?;
+    let can_have_limit = call.store.view().format_level >= TRUST_LEVEL;
+    if row.bounds.max_copies_per_owner.is_some() || (has_owner_limit && can_have_limit) {
+        let command = AdminCommand::SetClass(Box::new(row.clone()));
+        call.store.administer(command).await?;
+    } else {
+        call.store.set_class(row.clone(), says_least).await?;
+    }
     let rows = call.store.classes().await?;
     let set = rows.into_iter().find(|known| known.name == row.name);
     Ok(set.unwrap_or(row).into())

@@ -50,6 +50,7 @@ pub(super) async fn vendors(call: &Call, local_fats: &dyn LocalFats) -> Result<V
     let (space, traffic, lost_after) = (&space, &traffic, &lost_after);
     let (plans, now) = (&plans, call.store.status().await?.cluster_time);
     let increases = &call.store.prices().await?.increases;
+    let trust = &call.store.vendors_trust().await?;
     let shown = rows.map(|(row, rooms)| async move {
         let paths = match call.parameter("device_paths") {
             Some("false") => Vec::new(),
@@ -72,7 +73,11 @@ pub(super) async fn vendors(call: &Call, local_fats: &dyn LocalFats) -> Result<V
             .iter()
             .filter(|it| it.subject.vendor() == Some(row.vendor));
         let unreachable = about_vendor.any(|it| it.is(Code::VendorUnreachable));
+        let trust = trust.iter().find(|(vendor, _)| *vendor == row.vendor);
         let mut vendor = Vendor::new(row, rooms, &paths, plan);
+        if let Some((_, trust)) = trust {
+            (vendor.owner_assigned, vendor.probation) = (trust.owner_assigned, trust.probation);
+        }
         vendor.show_space(reported);
         vendor.unreachable = unreachable;
         (vendor.traffic, vendor.lost_after) = (traffic, lost_after);

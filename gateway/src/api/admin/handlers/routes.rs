@@ -51,6 +51,8 @@ pub(in crate::api::admin) enum Route {
     UpdateClass(String),
     DeleteClass(String),
     ApprovePrice(VendorId),
+    SetOwner(VendorId),
+    SetProbation(VendorId),
     PriceApproval,
     SetPriceApproval,
     Leases,
@@ -135,6 +137,8 @@ pub const ROUTES: &[(&str, &str)] = &[
     ("POST", "/v1/classes/{}"),
     ("DELETE", "/v1/classes/{}"),
     ("POST", "/v1/vendors/{}/approve-price"),
+    ("POST", "/v1/vendors/{}/owner"),
+    ("POST", "/v1/vendors/{}/probation"),
     ("GET", "/v1/price-approval"),
     ("PUT", "/v1/price-approval"),
     ("GET", "/v1/leases"),
@@ -222,6 +226,8 @@ impl Route {
             Self::UpdateClass(_) => ("POST", "/v1/classes/{}"),
             Self::DeleteClass(_) => ("DELETE", "/v1/classes/{}"),
             Self::ApprovePrice(_) => ("POST", "/v1/vendors/{}/approve-price"),
+            Self::SetOwner(_) => ("POST", "/v1/vendors/{}/owner"),
+            Self::SetProbation(_) => ("POST", "/v1/vendors/{}/probation"),
             Self::PriceApproval => ("GET", "/v1/price-approval"),
             Self::SetPriceApproval => ("PUT", "/v1/price-approval"),
             Self::Leases => ("GET", "/v1/leases"),
@@ -310,6 +316,10 @@ pub(in crate::api::admin) fn route(
         ("classes", name) => Route::SetClass(name.to_owned()),
         ("vendors", of) if of.ends_with("/approve-price") => {
             Route::ApprovePrice(vendor(of.trim_end_matches("/approve-price"))?)
+        }
+        ("vendors", of) if of.ends_with("/owner") => Route::SetOwner(vendor(of.trim_end_matches("/owner"))?),
+        ("vendors", of) if of.ends_with("/probation") => {
+            Route::SetProbation(vendor(of.trim_end_matches("/probation"))?)
         }
         ("price-approval", "") if method == Method::PUT => Route::SetPriceApproval,
         ("price-approval", "") => Route::PriceApproval,

@@ -55,6 +55,10 @@ pub(super) fn finding(it: Finding, class: Option<&ClassRow>) -> String {
             format!("there for only {} of the last days", percent(parts))
         }
         Verdict::Leaving => "being emptied, or in maintenance".to_owned(),
+        Verdict::Owner => "its owner already has as many copies as the class allows".to_owned(),
+        Verdict::Probation => {
+            "on probation: such vendors hold at most one copy, and never the only one".to_owned()
+        }
     }
 }
 
@@ -126,6 +130,11 @@ pub(in crate::api::admin) fn rule(class: &ClassRow) -> String {
         bounds
             .min_availability
             .map(|least| format!("there for {} of the time", percent(least))),
+    );
+    words.extend(
+        bounds
+            .max_copies_per_owner
+            .map(|most| format!("at most {most} per owner")),
     );
     words.join(", ")
 }

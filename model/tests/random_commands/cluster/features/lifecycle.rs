@@ -64,7 +64,10 @@ impl Cluster {
             name: COLD.to_owned(),
             ..class(2, 0)
         };
-        assert_eq!(self.world.decide(&Command::SetClassBounds(row)), Reply::Done);
+        assert_eq!(
+            self.world.decide(&Command::SetClassBounds((&row).into())),
+            Reply::Done
+        );
     }
 
     pub(super) fn act_on_lifecycle(&mut self, at: usize, action: &Action) {

@@ -1,0 +1,43 @@
+//! Assigned owners and probation. Callers must have checked that the operator made the request.
+
+use super::Store;
+use crate::error::Error;
+use ullage_model::admin::AdminCommand;
+use ullage_model::fat::trust::{TRUST_LEVEL, Terms, TrustCommand, TrustRow};
+use ullage_model::ids::VendorId;
+use ullage_model::rejection::check_level;
+use ullage_model::wire::enrol::JoinToken;
+use ullage_model::wire::metad::{Answer, Query};
+use ullage_model::wire::trust::TrustQuery;
+
+impl Store {
+    /// The vendors that have an assigned owner or are on probation. There are none below the format level.
+    ///
+    /// # Errors
+    /// When the metadata service does not respond.
+    pub async fn vendors_trust(&self) -> Result<Vec<(VendorId, TrustRow)>, Error> {
+        if self.view().format_level < TRUST_LEVEL {
+            return Ok(Vec::new());
+        }
+        let answer = Box::pin(self.query(Query::Trust(TrustQuery::Vendors))).await?;
+        expect_answer!(answer, Answer::Trust(vendors) => vendors, "trust in vendors")
+    }
+
+    /// Creates an invitation with `terms`. The token is returned only after the terms are stored, so no vendor can join
+    /// without them.
+    ///
+    /// # Errors
+    /// A rejection of invalid terms, or of any terms below the format level; or the metadata service does not respond.
+    pub async fn invite_with(&self, life_ms: u64, terms: Terms) -> Result<JoinToken, Error> {
+        if terms == Terms::default() {
+            return self.invite(life_ms).await;
+        }
+        terms.check()?;
+        Box::pin(self.refresh()).await?;
+        check_level(self.view().format_level, TRUST_LEVEL)?;
+        let token = self.invite(life_ms).await?;
+        let command = TrustCommand::SetTerms(JoinToken::digest_of(&token.secret), terms);
+        self.administer(AdminCommand::Trust(command)).await?;
+        Ok(token)
+    }
+}

@@ -1,0 +1,34 @@
+//! Which addresses a vendor learns. A vendor's address can be somebody's home, so each vendor gets only those that it needs:
+//! of the vendors that it may forward chunks to in a chain, and of the targets of its current send orders.
+
+use ullage_model::fat::query;
+use ullage_model::fat::rows::{VendorRow, VendorState};
+use ullage_model::store::{Read, StoreError};
+use ullage_model::wire::agent::Directory;
+use ullage_model::wire::traffic::TrafficReport;
+use ullage_model::wire::upkeep::SendOrder;
+
+/// The directory for `vendor`, which reports `traffic` and receives `orders` in the same response.
+pub(super) fn directory_for(
+    rows: &impl Read,
+    vendor: &VendorRow,
+    traffic: &TrafficReport,
+    orders: &[SendOrder],
+) -> Result<Directory, StoreError> {
+    let trust = query::trust_rules(rows)?;
+    let is_target = |other: &VendorRow| {
+        let mut hops = orders.iter().flat_map(|order| &order.header.route);
+        hops.any(|hop| hop.vendor == other.vendor)
+    };
+    let has_address = |other: &VendorRow| {
+        other.state != VendorState::Revoked
+            && !other.characteristics.address.is_empty()
+            && !other.characteristics.is_outbound_only()
+    };
+    let vendors = query::vendor_rows(rows)?
+        .into_iter()
+        .filter(has_address)
+        .filter(|other| trust.may_forward(vendor, Some(traffic), other) || is_target(other))
+        .map(|other| (other.vendor, other.characteristics.address));
+    Ok(Directory::new(vendors.collect(), query::member_addresses(rows)?))
+}

@@ -1,0 +1,65 @@
+//! Assigned owners and probation: see [`crate::fat::trust`].
+
+use super::id_at_end;
+use crate::fat::keys;
+use crate::fat::rows::VendorRow;
+use crate::fat::trust::{Probation, Site, TrustRow};
+use crate::ids::VendorId;
+use crate::step::ReadRows;
+use crate::store::{Column, KeyRange, Read, StoreError};
+use crate::wire::trust::TrustRules;
+
+/// How far a vendor is trusted.
+///
+/// # Errors
+/// When the store fails.
+pub fn vendor_trust(rows: &impl Read, vendor: VendorId) -> Result<TrustRow, StoreError> {
+    let row = rows.row(Column::Vendors, &keys::vendor_trust(vendor))?;
+    Ok(row.unwrap_or_default())
+}
+
+/// A vendor's progress, if it is on probation.
+///
+/// # Errors
+/// When the store fails.
+pub fn probation(rows: &impl Read, vendor: VendorId) -> Result<Option<Probation>, StoreError> {
+    Ok(vendor_trust(rows, vendor)?.probation)
+}
+
+/// The vendors that have an assigned owner or are on probation, by id.
+///
+/// # Errors
+/// When the store fails.
+pub fn vendors_trust(rows: &impl Read) -> Result<Vec<(VendorId, TrustRow)>, StoreError> {
+    let range = KeyRange::prefix(keys::VENDOR_TRUST);
+    let found = rows.rows::<TrustRow>(Column::Vendors, &range, usize::MAX)?;
+    found
+        .into_iter()
+        .map(|(key, row)| Ok((VendorId(id_at_end(&key)?), row)))
+        .collect()
+}
+
+/// The rules for all vendors.
+///
+/// # Errors
+/// When the store fails.
+pub fn trust_rules(rows: &impl Read) -> Result<TrustRules, StoreError> {
+    let mut rules = TrustRules::default();
+    for (vendor, row) in vendors_trust(rows)? {
+        rules.on_probation.extend(row.probation.map(|_| vendor));
+        rules.owner_assigned.extend(row.owner_assigned.then_some(vendor));
+    }
+    Ok(rules)
+}
+
+/// The site of each of `vendors`.
+///
+/// # Errors
+/// When the store fails.
+pub fn sites<'a>(
+    rows: &impl Read,
+    vendors: impl IntoIterator<Item = &'a VendorRow>,
+) -> Result<Vec<Site<'a>>, StoreError> {
+    let site = |row: &'a VendorRow| Ok(Site::new(row, vendor_trust(rows, row.vendor)?));
+    vendors.into_iter().map(site).collect()
+}

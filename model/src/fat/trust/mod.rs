@@ -1,0 +1,217 @@
+//! Limited trust in vendors: owners that the operator assigns, and probation. From format level 7 on.
+//!
+//! A vendor can claim any owner, so placement uses only owners that the operator has assigned, in the invitation or later.
+//! An assigned owner is stored in the vendor's row, where billing and metrics read it, and a [`TrustRow`] keeps later
+//! registrations from overwriting it. All other vendors count as one owner.
+//!
+//! A vendor on probation leaves it when it has passed the required number of audits. An audit with a wrong response
+//! restarts the count. Whenever a vendor's owner or probation changes, a scan of its copies evaluates their chunks again.
+//!
+//! [`Limits`] holds the placement rules that follow from both.
+
+pub(crate) mod flow;
+mod limits;
+
+pub use limits::{Limit, Limits, Site};
+
+use crate::codec::versioned;
+use crate::command::Reply;
+use crate::fat::rows::{AuditOutcome, InviteRow, VendorRow};
+use crate::fat::{account, cluster, keys, plan, query, vendor};
+use crate::ids::{Digest, VendorId};
+use crate::rejection::Rejection;
+use crate::step::{Step, Stop};
+use crate::store::{Column, Read, StoreError};
+use serde::{Deserialize, Serialize};
+
+/// The format level of assigned owners, probation and limits per owner.
+pub const TRUST_LEVEL: u32 = 7;
+
+/// A vendor's progress on probation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Probation {
+    /// Audits passed since the probation began or an audit was last wrong. Less than `required`.
+    pub passed: u32,
+    /// The number of passed audits that ends the probation.
+    pub required: u32,
+}
+
+/// How far a vendor is trusted. The default is not stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TrustRow {
+    /// Whether the owner in the vendor's row comes from the operator rather than from the vendor.
+    pub owner_assigned: bool,
+    /// `None` if the vendor is not on probation.
+    pub probation: Option<Probation>,
+}
+
+versioned!(TrustRow);
+
+/// What an invitation imposes on the vendor that uses it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Terms {
+    /// The assigned owner.
+    pub owner: Option<String>,
+    /// The number of audits to pass on probation.
+    pub probation_audits: Option<u32>,
+}
+
+impl Terms {
+    /// Validates the terms.
+    ///
+    /// # Errors
+    /// `Rejection::Invalid` for an invalid owner name, or a probation of 0 audits.
+    pub fn check(&self) -> Result<(), Rejection> {
+        self.owner.as_deref().map(check_owner).transpose()?;
+        self.probation_audits.map(new_probation).transpose()?;
+        Ok(())
+    }
+}
+
+/// The operator's changes to how far vendors are trusted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TrustCommand {
+    /// Sets the terms of the invitation with this digest of its secret. The gateway reveals the token only afterwards.
+    SetTerms(Digest, Terms),
+    /// Assigns a vendor's owner. With `None`, the vendor's own claim applies again from its next registration.
+    SetOwner(VendorId, Option<String>),
+    /// Starts a probation of this many audits from zero, or ends the probation.
+    SetProbation(VendorId, Option<u32>),
+}
+
+pub(crate) fn decide<R: Read>(step: &mut Step<'_, R>, command: &TrustCommand) -> Result<Reply, Stop> {
+    match command {
+        TrustCommand::SetTerms(secret, terms) => {
+            terms.check()?;
+            let row = InviteRow {
+                terms: terms.clone(),
+                ..query::invite(step, secret)?.ok_or(Rejection::NotInvited)?
+            };
+            step.put(Column::System, keys::invite(secret), &row);
+        }
+        TrustCommand::SetOwner(vendor, owner) => set_owner(step, *vendor, owner.as_deref())?,
+        TrustCommand::SetProbation(vendor, audits) => {
+            vendor::require_admitted(step, *vendor)?;
+            set_probation(step, *vendor, audits.map(new_probation).transpose()?)?;
+        }
+    }
+    Ok(Reply::Done)
+}
+
+/// Records the terms of the invitation with which `vendor` has just joined. Its row already has the assigned owner.
+pub(crate) fn accept_terms<R: Read>(
+    step: &mut Step<'_, R>,
+    vendor: VendorId,
+    terms: &Terms,
+) -> Result<(), Stop> {
+    if *terms != Terms::default() {
+        let row = TrustRow {
+            owner_assigned: terms.owner.is_some(),
+            probation: terms.probation_audits.map(new_probation).transpose()?,
+        };
+        put(step, vendor, row);
+    }
+    Ok(())
+}
+
+/// Counts an audit toward the end of the vendor's probation. A distrusted vendor makes no progress.
+pub(crate) fn count_audit<R: Read>(
+    step: &mut Step<'_, R>,
+    vendor: VendorId,
+    outcome: AuditOutcome,
+) -> Result<(), StoreError> {
+    let Some(probation) = query::probation(step, vendor)? else {
+        return Ok(());
+    };
+    let passed = match outcome {
+        AuditOutcome::Passed if query::standing(step, vendor)?.distrusted.is_none() => probation.passed + 1,
+        AuditOutcome::Wrong => 0,
+        _ => return Ok(()),
+    };
+    let remaining = (passed < probation.required).then_some(Probation { passed, ..probation });
+    set_probation(step, vendor, remaining)
+}
+
+fn set_owner<R: Read>(step: &mut Step<'_, R>, vendor: VendorId, owner: Option<&str>) -> Result<(), Stop> {
+    let before = vendor::require_admitted(step, vendor)?;
+    let trust = query::vendor_trust(step, vendor)?;
+    let mut row: VendorRow = before.clone();
+    if let Some(owner) = owner {
+        check_owner(owner)?;
+        owner.clone_into(&mut row.characteristics.owner);
+    }
+    if row != before {
+        step.put(Column::Vendors, keys::vendor(vendor), &row);
+        account::follow(step, Some(&before), &row)?;
+    }
+    let owner_assigned = owner.is_some();
+    if row != before || owner_assigned != trust.owner_assigned {
+        let trust = TrustRow {
+            owner_assigned,
+            ..trust
+        };
+        put(step, vendor, trust);
+        plan::reevaluate_copies(step, vendor)?;
+    }
+    Ok(())
+}
+
+fn set_probation<R: Read>(
+    step: &mut Step<'_, R>,
+    vendor: VendorId,
+    probation: Option<Probation>,
+) -> Result<(), StoreError> {
+    let before = query::vendor_trust(step, vendor)?;
+    put(step, vendor, TrustRow { probation, ..before });
+    if probation.is_some() != before.probation.is_some() {
+        plan::reevaluate_copies(step, vendor)?;
+    }
+    Ok(())
+}
+
+fn put<R: Read>(step: &mut Step<'_, R>, vendor: VendorId, row: TrustRow) {
+    let key = keys::vendor_trust(vendor);
+    if row == TrustRow::default() {
+        step.delete(Column::Vendors, key);
+    } else {
+        step.put(Column::Vendors, key, &row);
+    }
+}
+
+fn check_owner(owner: &str) -> Result<(), Rejection> {
+    cluster::check_name("the owner's name", owner)?;
+    if owner.trim() != owner {
+        return Err(Rejection::Invalid(
+            "the owner's name begins or ends with white space".to_owned(),
+        ));
+    }
+    Ok(())
+}
+
+fn new_probation(required: u32) -> Result<Probation, Rejection> {
+    if required == 0 {
+        return Err(Rejection::Invalid(
+            "a probation must require at least 1 audit".to_owned(),
+        ));
+    }
+    Ok(Probation { passed: 0, required })
+}
+
+pub(crate) fn check_invariants(rows: &impl Read) -> Result<(), StoreError> {
+    for (vendor, trust) in query::vendors_trust(rows)? {
+        let has_owner = query::vendor(rows, vendor)?.map(|row| !row.characteristics.owner.is_empty());
+        let is_valid = trust != TrustRow::default()
+            && has_owner.is_some_and(|has_owner| has_owner || !trust.owner_assigned)
+            && trust.probation.is_none_or(|it| it.passed < it.required);
+        if !is_valid {
+            return Err(StoreError::Inconsistent(format!(
+                "{vendor} has the invalid {trust:?}"
+            )));
+        }
+    }
+    for (_, invite) in query::invites(rows, |_| true, usize::MAX)? {
+        let invalid = |why| StoreError::Inconsistent(format!("an invitation has invalid terms: {why}"));
+        invite.terms.check().map_err(invalid)?;
+    }
+    Ok(())
+}
