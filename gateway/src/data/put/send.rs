@@ -538,7 +538,10 @@ impl<'a> Sending<'a> {
                     problem: ReservationProblem::Short,
                     ..
                 }),
-            ) if there >= self.plan.class.least as usize && self.others_are_away() => {
+            ) if there >= self.plan.class.least as usize
+                && self.others_are_away()
+                && self.has_proven_vendor() =>
+            {
                 // As many as the class needs at least. The others follow when vendors are there that can take them.
                 tracing::debug!(chunk = %self.id, copies = there, fault = self.last_fault, "a chunk is stored short");
                 self.copies = there;
@@ -546,6 +549,14 @@ impl<'a> Sending<'a> {
             }
             sent => sent,
         }
+    }
+
+    /// Whether a copy is stored at, or on its way to, a vendor that is not on probation.
+    fn has_proven_vendor(&self) -> bool {
+        let view = self.plan.session.view();
+        let waiting = self.waiting.iter().map(|it| it.placement.vendor);
+        let mut vendors = self.done.iter().map(ValidatedCopy::vendor).chain(waiting);
+        vendors.any(|vendor| !view.trust.on_probation.contains(&vendor))
     }
 
     /// Whether all who have not taken it are away: only that excuses a copy.
