@@ -27,6 +27,7 @@ mod sessions;
 mod settling;
 mod silent_vendors;
 mod upkeep;
+mod vendor_limits;
 mod vendors;
 mod vendors_in_and_out;
 mod what_if;
