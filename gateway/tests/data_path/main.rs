@@ -13,6 +13,7 @@ mod harness;
 mod metad;
 mod outcomes;
 mod random;
+mod slow_reads;
 mod slow_writes;
 mod traffic;
 mod vendors;
