@@ -18,8 +18,9 @@ use crate::server::{FRAME_BYTES, connection_window};
 use crate::tls;
 use crate::unbuffered::Unbuffered;
 use bytes::Bytes;
-use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt as _};
 use h2::client::{Builder, ResponseFuture, SendRequest};
 use h2::{Reason, SendStream};
 use http::Request;
@@ -269,16 +270,15 @@ impl Pool {
         let found = least
             .filter(|_| streams.is_some_and(|streams| streams < self.limits.streams_per_connection))
             .map(|connection| Hold::on(connection, self));
-        let (busy_streams, most) = match least {
-            Some(least) if streams > Some(0) && least.activity.link.is_wide() => (1, WIDE_CONNECTIONS),
-            _ => (BUSY_STREAMS, 1),
+        let wanted = if streams > Some(0) && least.is_some_and(|least| least.activity.link.is_wide()) {
+            // All at once, because each takes three round trips.
+            WIDE_CONNECTIONS.saturating_sub(line.open.len())
+        } else {
+            let is_busy = streams.is_none_or(|streams| streams >= BUSY_STREAMS);
+            usize::from(is_busy && line.open.len() < self.limits.connections_per_target.max(1))
         };
-        let wants_another = streams.is_none_or(|streams| streams >= busy_streams);
-        if wants_another
-            && line.connecting.is_none()
-            && line.open.len() < self.limits.connections_per_target.max(most)
-        {
-            line.connecting = Some(self.start_connecting(target.clone()));
+        if wanted > 0 && line.connecting.is_none() {
+            line.connecting = Some(self.start_connecting(target.clone(), wanted));
         }
         match (found, &line.connecting) {
             (Some(hold), _) => Place::Found(hold),
@@ -290,13 +290,16 @@ impl Pool {
         }
     }
 
-    /// Connects in a task of its own: calls that wait for it may give up without harming the others.
-    fn start_connecting(self: &Arc<Self>, target: Target) -> Connecting {
+    /// Makes `count` connections in a task of its own: calls that wait for it may give up without harming the others.
+    fn start_connecting(self: &Arc<Self>, target: Target, count: usize) -> Connecting {
         let (done, outcome) = oneshot::channel();
         let pool = self.clone();
         tokio::spawn(async move {
-            let connected = pool.connect(&target).await;
-            let outcome = pool.enter(target, connected);
+            let mut attempts: FuturesUnordered<_> = (0..count).map(|_| pool.connect(&target)).collect();
+            let mut outcome = Err(Arc::default());
+            while let Some(connected) = attempts.next().await {
+                outcome = outcome.or(pool.enter(target.clone(), connected, attempts.is_empty()));
+            }
             // Nobody may be waiting any more.
             let _ = done.send(outcome);
         });
@@ -306,11 +309,18 @@ impl Pool {
             .shared()
     }
 
-    /// Puts a new connection where calls find it.
-    fn enter(self: &Arc<Self>, target: Target, connected: Result<Connected, String>) -> Result<(), Arc<str>> {
+    /// Puts a new connection where calls find it. No new attempt starts before the one that `is_last` has ended.
+    fn enter(
+        self: &Arc<Self>,
+        target: Target,
+        connected: Result<Connected, String>,
+        is_last: bool,
+    ) -> Result<(), Arc<str>> {
         let mut lines = self.lines();
         let line = lines.entry(target.clone()).or_default();
-        line.connecting = None;
+        if is_last {
+            line.connecting = None;
+        }
         match connected {
             Ok(Connected {
                 sender,
@@ -347,7 +357,7 @@ impl Pool {
             }
             Err(reason) => {
                 tracing::debug!(address = %target.address, reason, "cannot connect");
-                if line.open.is_empty() {
+                if is_last && line.open.is_empty() {
                     lines.remove(&target);
                 }
                 Err(reason.into())

@@ -36,7 +36,7 @@ impl Client {
         let link = self.pool.links.known(&target).unwrap_or_default();
         let connected = self.pool.handshake(&target, stream, Arc::clone(&link)).await?;
         self.pool.links.remember(&target, link);
-        let entered = self.pool.enter(target, Ok(connected));
+        let entered = self.pool.enter(target, Ok(connected), true);
         self.pool.freed.notify_waiters();
         entered.map_err(|reason| reason.to_string())
     }
