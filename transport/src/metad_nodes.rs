@@ -53,13 +53,13 @@ impl MetadNodes {
         self.addresses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How much longer than on a local network a request of `bytes` may take. Any node may be called next, so this is the
-    /// largest allowance among them.
+    /// How much longer than on a local network a request of `bytes` may take at the node that is called first.
     #[must_use]
     pub fn allowance(&self, bytes: usize) -> Duration {
-        let known = self.addresses().known().to_vec();
-        let allowance = |address| self.client.allowance_for(&self.target(address), bytes);
-        known.into_iter().map(allowance).max().unwrap_or_default()
+        let first = self.addresses().first().map(str::to_owned);
+        first.map_or(Duration::ZERO, |address| {
+            self.client.allowance_for(&self.target(address), bytes)
+        })
     }
 
     fn target(&self, address: String) -> Target {

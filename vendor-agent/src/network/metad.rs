@@ -1,6 +1,7 @@
 //! The metadata service over the network: whichever node answers.
 
 use crate::environment::{MetadClient, MetadError};
+use crate::sync::{Shared, lock};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,6 +27,8 @@ const LANE: u8 = 1;
 /// The metadata service over the network.
 pub struct NetworkMetad {
     nodes: MetadNodes,
+    /// The allowance at the last answered heartbeat. It stands in while the link to another node is not measured yet.
+    last_allowance: Shared<Duration>,
 }
 
 impl NetworkMetad {
@@ -35,6 +38,7 @@ impl NetworkMetad {
         let random = spread(random);
         Self {
             nodes: MetadNodes::new(client.for_slow_links(), LANE, addresses, Box::new(random)),
+            last_allowance: Shared::default(),
         }
     }
 
@@ -94,6 +98,9 @@ impl MetadClient for NetworkMetad {
     fn heartbeat(&self, heartbeat: Heartbeat) -> BoxFuture<'_, Result<HeartbeatReply, MetadError>> {
         async move {
             let called = self.call(routes::HEARTBEAT, &heartbeat, PATIENCE).await;
+            if called.is_ok() {
+                *lock(&self.last_allowance) = self.nodes.allowance(HEARTBEAT_BYTES);
+            }
             called.map_err(for_agent)
         }
         .boxed()
@@ -124,7 +131,8 @@ impl MetadClient for NetworkMetad {
     }
 
     fn allowance(&self) -> Duration {
-        self.nodes.allowance(HEARTBEAT_BYTES)
+        let last = *lock(&self.last_allowance);
+        self.nodes.allowance(HEARTBEAT_BYTES).max(last)
     }
 
     fn learn(&self, addresses: &[String]) {
