@@ -49,6 +49,8 @@ mod reports;
 mod support;
 #[path = "golden/tenant_limits.rs"]
 mod tenant_limits;
+#[path = "golden/trust.rs"]
+mod trust;
 #[path = "golden/unreadable.rs"]
 mod unreadable;
 #[path = "golden/vendor_checks.rs"]

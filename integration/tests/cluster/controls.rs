@@ -164,6 +164,7 @@ async fn updates_classes(cluster: &Cluster) -> anyhow::Result<()> {
     let expected = json!({
         "name": "EU", "copies": 3, "least": 2, "zones": 2, "device_class": null, "max_price": null, "pieces": 2,
         "chunk_bytes": 2 << 20, "regions": ["eu-*"], "max_latency_ms": null, "min_availability": 0.5,
+        "max_copies_per_owner": null,
     });
     ensure!(class == expected, "{class}");
     is_refused(&admin, "class update EU", "nothing to update").await?;

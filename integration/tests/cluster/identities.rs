@@ -211,6 +211,8 @@ const ADMIN_RULES: &[(&str, &str, Admin)] = &[
     ("POST", "/v1/classes/{}", Admin::Root),
     ("DELETE", "/v1/classes/{}", Admin::Root),
     ("POST", "/v1/vendors/{}/approve-price", Admin::Root),
+    ("POST", "/v1/vendors/{}/owner", Admin::Root),
+    ("POST", "/v1/vendors/{}/probation", Admin::Root),
     ("GET", "/v1/price-approval", Admin::Root),
     ("PUT", "/v1/price-approval", Admin::Root),
     ("GET", "/v1/leases", Admin::Root),

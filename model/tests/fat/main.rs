@@ -26,6 +26,7 @@ mod scene;
 mod sessions;
 mod settling;
 mod silent_vendors;
+mod trust;
 mod upkeep;
 mod vendor_limits;
 mod vendors;

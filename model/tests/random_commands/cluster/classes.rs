@@ -5,13 +5,15 @@ use super::Cluster;
 use crate::Rule;
 use crate::agents::Agent;
 use crate::support::{HDD, STANDARD, device};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use ullage_model::command::{Body, Command, Reply, SessionCommand};
 use ullage_model::fat::query;
-use ullage_model::fat::rows::{Bounds, ChunkRow, ClassRow, RoomRow};
+use ullage_model::fat::rows::{Bounds, ChunkRow, ClassRow, CopyState, Health, RoomRow, StoredChunk};
 use ullage_model::ids::VendorId;
 use ullage_model::limits::CHUNK_BYTES_MIN;
 use ullage_model::rejection::Rejection;
+use ullage_model::step::ReadRows as _;
+use ullage_model::store::{Column, KeyRange};
 use ullage_model::units::frames;
 use ullage_model::wire::agent::DeviceReport;
 
@@ -155,7 +157,45 @@ impl Cluster {
             class.copies
         };
         let spread = wanted < 2 || zones.len() >= wanted;
-        vendors.len() >= least as usize && vendors.len() == chunk.copies.len() && spread
+        vendors.len() >= least as usize
+            && vendors.len() == chunk.copies.len()
+            && spread
+            && self.keeps_trust(class, &vendors)
+    }
+
+    /// Whether copies at `vendors` are within the limit per owner and that of probation.
+    fn keeps_trust(&self, class: &ClassRow, vendors: &BTreeSet<VendorId>) -> bool {
+        let (mut owners, mut on_probation) = (BTreeMap::new(), 0);
+        for vendor in vendors {
+            let trust = query::vendor_trust(&self.world.rows, *vendor).unwrap();
+            let row = query::vendor(&self.world.rows, *vendor).unwrap().unwrap();
+            let owner = trust.owner_assigned.then_some(row.characteristics.owner);
+            *owners.entry(owner).or_insert(0) += 1;
+            on_probation += usize::from(trust.probation.is_some());
+        }
+        let most = class.bounds.max_copies_per_owner.unwrap_or(u32::MAX);
+        owners.values().all(|copies| *copies <= most)
+            && on_probation <= usize::from(vendors.len() > 1 && class.copies > 1)
+    }
+
+    /// A chunk that counts as complete is within the limits, once all scans have ended.
+    pub(super) fn check_complete_chunks(&self) {
+        let all = self
+            .world
+            .rows
+            .rows::<StoredChunk>(Column::Chunks, &KeyRange::all(), usize::MAX);
+        for (_, chunk) in all.unwrap().iter().filter(|(_, it)| it.health == Health::Full) {
+            let class = query::class(&self.world.rows, &chunk.class).unwrap().unwrap();
+            let good = chunk
+                .row
+                .copies
+                .iter()
+                .filter(|copy| copy.state == CopyState::Good);
+            assert!(
+                self.keeps_trust(&class, &good.map(|copy| copy.vendor).collect()),
+                "{chunk:?}"
+            );
+        }
     }
 }
 

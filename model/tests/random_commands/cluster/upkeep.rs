@@ -182,6 +182,7 @@ impl Cluster {
         let mut steps = 0;
         loop {
             while self.survey() {}
+            self.check_complete_chunks();
             let mut helped = false;
             for health in Health::UNHEALTHY {
                 for (place, _) in query::unhealthy(&self.world.rows, health, None, usize::MAX).unwrap() {

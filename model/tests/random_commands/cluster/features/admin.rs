@@ -1,13 +1,15 @@
 //! The operator's commands between all others. The table's invariants show that no deleted class is in use.
 
 use crate::cluster::Cluster;
-use crate::support::registration;
+use crate::support::{STANDARD, registration};
 use proptest::prelude::{Just, Strategy, any, prop, prop_oneof};
 use ullage_model::admin::class_update::ClassChange;
 use ullage_model::admin::{AdminCommand, prices};
 use ullage_model::command::{Command, Reply, SessionCommand};
 use ullage_model::fat::query;
 use ullage_model::fat::rows::VendorRow;
+use ullage_model::fat::trust::{Terms, TrustCommand};
+use ullage_model::ids::{Digest, VendorId};
 
 /// The class that lifecycle rules move objects to.
 const COLD: &str = "COLD";
@@ -22,6 +24,10 @@ pub enum AdminAction {
     UpdateClass(Option<u64>),
     DeleteClass,
     DefineClass,
+    LimitOwners(Option<u32>),
+    SetOwner { vendor: u8, owner: Option<u8> },
+    SetProbation { vendor: u8, audits: Option<u32> },
+    SetTerms { invite: u8, terms: Terms },
 }
 
 pub fn admin_action() -> impl Strategy<Value = AdminAction> {
@@ -32,6 +38,12 @@ pub fn admin_action() -> impl Strategy<Value = AdminAction> {
         1 => prop::option::of(3..9_u64).prop_map(AdminAction::UpdateClass),
         3 => Just(AdminAction::DeleteClass),
         2 => Just(AdminAction::DefineClass),
+        1 => prop::option::of(0..3_u32).prop_map(AdminAction::LimitOwners),
+        3 => (any::<u8>(), prop::option::of(0..3_u8)).prop_map(|(vendor, owner)| AdminAction::SetOwner { vendor, owner }),
+        2 => (any::<u8>(), prop::option::of(0..3_u32)).prop_map(|(vendor, audits)| AdminAction::SetProbation { vendor, audits }),
+        1 => (0..4_u8, prop::option::of("[ab]?"), prop::option::of(0..3_u32)).prop_map(|(invite, owner, probation_audits)| {
+            AdminAction::SetTerms { invite, terms: Terms { owner, probation_audits } }
+        }),
     ]
 }
 
@@ -49,6 +61,19 @@ impl Cluster {
                 AdminCommand::UpdateClass(COLD.to_owned(), vec![ClassChange::MaxPrice(price)])
             }
             AdminAction::DeleteClass => AdminCommand::DeleteClass(COLD.to_owned()),
+            AdminAction::LimitOwners(most) => {
+                AdminCommand::UpdateClass(STANDARD.to_owned(), vec![ClassChange::MaxCopiesPerOwner(most)])
+            }
+            AdminAction::SetOwner { vendor, owner } => {
+                let owner = owner.map(|owner| format!("owner {owner}"));
+                AdminCommand::Trust(TrustCommand::SetOwner(self.some_vendor(vendor), owner))
+            }
+            AdminAction::SetProbation { vendor, audits } => {
+                AdminCommand::Trust(TrustCommand::SetProbation(self.some_vendor(vendor), audits))
+            }
+            AdminAction::SetTerms { invite, ref terms } => {
+                AdminCommand::Trust(TrustCommand::SetTerms(Digest::of(&[invite]), terms.clone()))
+            }
         };
         let expected = match (action, self.submit(0, SessionCommand::Admin(Box::new(command)))) {
             (AdminAction::Approve { price }, Reply::Done) => Some(*price),
@@ -66,6 +91,10 @@ impl Cluster {
             _ => price,
         };
         assert_eq!(self.trader().unwrap().characteristics.price, expected);
+    }
+
+    fn some_vendor(&self, number: u8) -> VendorId {
+        self.agents[usize::from(number) % self.agents.len()].vendor
     }
 
     fn trader(&self) -> Option<VendorRow> {
