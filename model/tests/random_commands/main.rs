@@ -14,7 +14,7 @@ mod agents;
 mod cluster;
 
 use cluster::Cluster;
-use cluster::features::admin::admin_action;
+use cluster::features::admin::{admin_action, trust_action};
 use cluster::features::{Feature, feature, lifecycle_rules};
 use proptest::prelude::{Just, ProptestConfig, Strategy, any, prop, prop_oneof, proptest};
 use proptest::test_runner::RngSeed;
@@ -401,5 +401,24 @@ proptest! {
                 cluster.act(action);
             }
         }
+    }
+
+    #[test]
+    fn limits_hold_while_owners_and_probation_change(
+        first in rule(),
+        actions in actions_with_features(),
+        changes in prop::collection::vec(trust_action(), 40),
+    ) {
+        let mut cluster = Cluster::new(first);
+        cluster.offer_features(false);
+        for (some, change) in actions.chunks(8).zip(changes.iter().cycle()) {
+            cluster.administer(change);
+            for action in some {
+                cluster.act(action);
+                cluster.check_features();
+            }
+        }
+        cluster.end_features();
+        cluster.close_everything();
     }
 }

@@ -6,11 +6,12 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
 use ullage_integration::admin_json::Admin;
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
-use ullage_integration::s3::S3;
+use ullage_integration::s3::{Request, S3};
 use ullage_integration::{seed, settle};
 use ullage_model::ids::VendorId;
 use ullage_model::wire::agent::{Heartbeat, HeartbeatReply};
@@ -100,7 +101,7 @@ impl Store {
     async fn put(&self, key: &str) -> anyhow::Result<()> {
         let content = Content::new(self.seed, key, OBJECT_BYTES);
         settle::until(TIMEOUT, async || {
-            self.s3.put(BUCKET, key, Body::Content(content)).await?.expect(200)?;
+            self.s3.put(BUCKET, key, Body::Content(content)).await?;
             self.s3.check(BUCKET, key, content).await
         })
         .await
@@ -110,8 +111,8 @@ impl Store {
     async fn put_is_rejected(&self, text: &str) -> anyhow::Result<()> {
         let body = Body::Content(Content::new(self.seed, "rejected", 100_000));
         settle::until(TIMEOUT, async || {
-            let response = self.s3.put(BUCKET, "rejected", body).await?.expect(507)?;
-            let error = String::from_utf8_lossy(&response.body);
+            let response = self.s3.send(&Request::object("PUT", BUCKET, "rejected"), body).await?.expect(507)?;
+            let error = response.text();
             ensure!(error.contains(text), "{error}");
             Ok(())
         })
@@ -214,7 +215,19 @@ async fn a_class_limits_copies_per_owner() -> anyhow::Result<()> {
 
     store.is_rejected("class update STANDARD --max-copies-per-owner 0", "must be 1 to")?;
     store.is_rejected("invite vendor --owner=", "is empty")?;
-    changes_of_the_limit(&store)
+    changes_of_the_limit(&store)?;
+
+    // The console and older clients replace the rule without this field.
+    let rule = br#"{"copies": 2, "zones": 0, "device_class": null, "max_price": null, "pieces": 1, "chunk_bytes": "2MiB"}"#;
+    let api = S3::new(store.cluster.admin_address(0), store.cluster.credentials().clone());
+    let digest = hex::encode(Sha256::digest(rule));
+    let request = Request {
+        payload_hash: &digest,
+        ..Request::object("PUT", "v1", "classes/STANDARD")
+    };
+    let class: Value = serde_json::from_slice(&api.send(&request, Body::Bytes(rule)).await?.expect(200)?.body)?;
+    ensure!(class["max_copies_per_owner"] == 1 && class["chunk_bytes"] == 2 << 20, "{class}");
+    Ok(())
 }
 
 fn changes_of_the_limit(store: &Store) -> anyhow::Result<()> {

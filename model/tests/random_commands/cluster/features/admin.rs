@@ -38,7 +38,12 @@ pub fn admin_action() -> impl Strategy<Value = AdminAction> {
         1 => prop::option::of(3..9_u64).prop_map(AdminAction::UpdateClass),
         3 => Just(AdminAction::DeleteClass),
         2 => Just(AdminAction::DefineClass),
-        1 => prop::option::of(0..3_u32).prop_map(AdminAction::LimitOwners),
+    ]
+}
+
+pub fn trust_action() -> impl Strategy<Value = AdminAction> {
+    prop_oneof![
+        2 => prop::option::of(0..3_u32).prop_map(AdminAction::LimitOwners),
         3 => (any::<u8>(), prop::option::of(0..3_u8)).prop_map(|(vendor, owner)| AdminAction::SetOwner { vendor, owner }),
         2 => (any::<u8>(), prop::option::of(0..3_u32)).prop_map(|(vendor, audits)| AdminAction::SetProbation { vendor, audits }),
         1 => (0..4_u8, prop::option::of("[ab]?"), prop::option::of(0..3_u32)).prop_map(|(invite, owner, probation_audits)| {
