@@ -12,6 +12,7 @@ mod choice;
 mod class_rules;
 mod cluster;
 mod costs;
+mod departures;
 mod epochs;
 mod leases;
 mod lifecycle;

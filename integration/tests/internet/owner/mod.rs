@@ -164,7 +164,8 @@ fn fail_to_join(cluster: &Cluster, machine: &Machine, listen: &str) -> anyhow::R
 /// A second vendor with the same host name reads its token from standard input, and advertises a closed port.
 async fn join_unreachable_and_get_revoked(cluster: &Cluster, taken_name: &str) -> anyhow::Result<()> {
     let mut machine = Machine::new(cluster.agents[0].host.clone())?;
-    std::fs::write(machine.file("token"), cluster.admin(0).invite_vendor()?)?;
+    let invitation = ["invite", "vendor", "--probation"];
+    std::fs::write(machine.file("token"), cluster.admin(0).run(&invitation)?)?;
     let [listen, closed] = [9342, 9343].map(|port| machine.host.at(port).to_string());
     let mut command = machine.host.command("sh".as_ref());
     command.args(["-c", r#"exec "$@" < "$0""#]).arg(machine.file("token")).arg(binary()?);
@@ -176,6 +177,7 @@ async fn join_unreachable_and_get_revoked(cluster: &Cluster, taken_name: &str) -
     let name = status["name"].as_str().context("no name")?;
     ensure!(name.starts_with(&format!("{taken_name}-")), "{status:#}");
     ensure!(has_problem(&status, "no_gateway_port"), "{status:#}");
+    ensure!(status["probation_audits_left"].as_u64() > Some(0), "{status:#}");
     cluster.admin(0).run(&["vendor", "revoke", name])?;
     machine.expect_removal("was revoked by the cluster's operator").await
 }
