@@ -50,7 +50,7 @@ async fn start_with(
         chunk_bytes: CHUNK,
         ..classes().remove(0)
     };
-    let reply = harness.metad.command(&Command::SetClassBounds(class));
+    let reply = harness.metad.command(&Command::SetClassBounds((&class).into()));
     assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
     prepare(&harness);
     let mut parts = parts(&harness.metad, &harness.agents, &setup);
