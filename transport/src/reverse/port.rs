@@ -5,6 +5,7 @@ use crate::client::Client;
 use crate::credentials::Credentials;
 use crate::network::{BoxStream, Listener};
 use crate::server::{ServerLimits, serve_with};
+use futures::future::BoxFuture;
 use std::io::{self, Cursor};
 use tokio::io::AsyncReadExt as _;
 use tokio_util::sync::CancellationToken;
@@ -20,16 +21,24 @@ pub struct Adopter {
 
 /// Like [`crate::server::serve`], but also accepts reversed connections. Until their handshake is complete, they count
 /// towards `limits.handshakes` and are subject to `limits.handshake`.
-pub async fn serve_port(
+#[must_use]
+pub fn serve_port(
     listener: Box<dyn Listener>,
     credentials: Credentials,
     router: axum::Router,
     limits: ServerLimits,
     adopter: Adopter,
     stop: CancellationToken,
-) {
+) -> BoxFuture<'static, ()> {
     adopter.client.expect_reversed_connections();
-    serve_with(listener, credentials, router, limits, Some(adopter), stop).await;
+    Box::pin(serve_with(
+        listener,
+        credentials,
+        router,
+        limits,
+        Some(adopter),
+        stop,
+    ))
 }
 
 impl Adopter {

@@ -157,6 +157,5 @@ impl VendorPort {
             adopter,
             stop,
         )
-        .boxed()
     }
 }
