@@ -166,6 +166,9 @@ impl Service {
             let router = http::api(Arc::clone(&agent), Arc::clone(&cookies)).into_router();
             let limits = ServerLimits {
                 drain: DRAIN,
+                stream_window_bytes: agent
+                    .traffic
+                    .receive_window(ServerLimits::default().stream_window_bytes),
                 ..ServerLimits::default()
             };
             let credentials = entered.credentials.clone();

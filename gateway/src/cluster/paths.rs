@@ -485,11 +485,13 @@ impl PathTable {
             .sort_by_key(|&(vendor, score)| (std::cmp::Reverse(score), vendor));
         ranking.discarded.sort_by_key(|(vendor, score, why)| {
             let dead = matches!(why, Discarded::State(VendorState::Dead | VendorState::Revoked));
-            let traffic = match why {
-                Discarded::TrafficLimit(state) => *state,
-                _ => TrafficState::Normal,
+            // A vendor near its limit still serves reads, which one that has failed may not.
+            let by_traffic = match why {
+                Discarded::TrafficLimit(TrafficState::NearLimit) if way == Way::Read => 0,
+                Discarded::TrafficLimit(_) => 2,
+                _ => 1,
             };
-            (dead, traffic, std::cmp::Reverse(*score), *vendor)
+            (dead, by_traffic, std::cmp::Reverse(*score), *vendor)
         });
         ranking
     }
@@ -619,6 +621,23 @@ mod tests {
         transfers(&paths, 1, 10);
         paths.failed(VendorId(1), later, Fault::Failed);
         assert!(is_away(later), "it was not reached");
+    }
+
+    #[test]
+    fn a_vendor_near_its_traffic_limit_is_read_only_when_the_others_have_failed() {
+        let paths = PathTable::default();
+        let used = |sent_bytes| super::TrafficReport {
+            monthly_limit: Some(100),
+            sent_bytes,
+            ..Default::default()
+        };
+        paths.learn_traffic(&[(VendorId(1), used(96)), (VendorId(2), used(85))]);
+        paths.failed(VendorId(3), NOW, Fault::Silent);
+        let ranking = paths.rank(&healthy(&[1, 2, 3, 4]), Way::Read, NOW);
+        let discarded: Vec<u64> = ranking.discarded.iter().map(|(vendor, ..)| vendor.0).collect();
+        assert_eq!((ranking.chosen.len(), discarded), (1, vec![2, 3, 1]));
+        paths.learn_traffic(&[]);
+        assert_eq!(paths.rank(&healthy(&[1, 2]), Way::Read, NOW).chosen.len(), 2);
     }
 
     #[test]

@@ -35,6 +35,9 @@ use ullage_model::wire::chunk::{ChunkHeader, ChunkPart, ChunkRefusal};
 use ullage_model::wire::traffic::{TrafficReport, TrafficState};
 use usage::Usage;
 
+/// The initial window of HTTP/2, which a sender may use before it has received the settings.
+const WINDOW_BYTES_MIN: u32 = 64 * 1024;
+
 type Stored = BoxStream<'static, Result<Bytes, ChunkRefusal>>;
 
 /// The limits and the usage of one agent.
@@ -154,6 +157,16 @@ impl Traffic {
             TrafficState::AtLimit if self.is_urgent(chunk) => Ok(()),
             TrafficState::AtLimit | TrafficState::Exhausted => Err(ChunkRefusal::Overloaded),
         }
+    }
+
+    /// The HTTP/2 window for incoming chunks, at most `usual`. A sender fills it at the speed of the line, so it holds
+    /// only half a second of the download rate.
+    pub(crate) fn receive_window(&self, usual: u32) -> u32 {
+        let bytes = self
+            .limits
+            .download_rate
+            .and_then(|rate| u32::try_from(rate / 2).ok());
+        bytes.map_or(usual, |bytes| bytes.max(WINDOW_BYTES_MIN).min(usual))
     }
 
     /// Applies the upload rate to a client's read.

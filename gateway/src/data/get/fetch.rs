@@ -32,6 +32,7 @@ use ullage_model::ids::VendorId;
 use ullage_model::limits::FRAME_BYTES;
 use ullage_model::units::stored_bytes;
 use ullage_model::wire::metad::{LocateSource, SpanPlace};
+use ullage_model::wire::traffic::TrafficState;
 
 /// How often a segment checks its requests and its place in the queue.
 const CHECK_INTERVAL: Duration = HEDGE_BETWEEN.0;
@@ -250,7 +251,13 @@ impl<'a> Round<'a> {
 
     fn failed(&mut self, copy: &CopyRow, fault: &ReadFault) {
         blame(self.engine, self.session, self.segment, copy, fault);
-        self.last_failure = Some(format!("{}: {fault}", copy.vendor));
+        let view = self.session.view();
+        let traffic = view.traffic.get(&copy.vendor);
+        let note = match traffic.is_some_and(|report| report.state() >= TrafficState::AtLimit) {
+            true => " (it is at its monthly traffic limit)",
+            false => "",
+        };
+        self.last_failure = Some(format!("{}: {fault}{note}", copy.vendor));
     }
 
     /// Ends the requests that have stalled, and decides where the next request waits, if one is needed.

@@ -230,7 +230,7 @@ async fn a_vendor_is_spared_near_its_monthly_limit_and_keeps_a_reserve_for_urgen
         ("data_unreadable", "1 chunk has copies only on"),
     ];
     ensure!(!store.wait_for_findings(&expected).await?.healthy);
-    store.s3.get(BUCKET, "old").await?.expect(503)?;
+    store.s3.get(BUCKET, "old").await?.expect(500)?;
     ensure!(store.holders("old")?.iter().eq(&[0, 1]), "a refusal was taken for damage");
     store.check("new", OBJECT_BYTES).await?;
 
@@ -271,6 +271,12 @@ async fn repair_waits_for_a_vendor_with_its_own_timeout_unless_one_copy_is_left(
     ensure!(status.finding("vendor_lost").is_none(), "{status:?}");
     let vendor = store.vendor(0)?;
     ensure!(vendor["plan"] == "stay" && vendor["lost_in_ms"].is_u64(), "{vendor}");
+    store.wait_for_holders("object", &[1, 2]).await?;
+
+    // In the morning its copy counts again. Then the next night begins.
+    store.cluster.agents[0].restart().await?;
+    store.wait_for_holders("object", &[0, 1, 2]).await?;
+    store.cluster.agents[0].kill()?;
     store.wait_for_holders("object", &[1, 2]).await?;
 
     // The last copy gets one companion, and the rest waits for the two vendors.
