@@ -171,10 +171,8 @@ impl Agent {
                 .collect(),
             None => opening::open_devices(&config.name, &config.device, &mut data_dir, &mounts)?,
         };
-        let wanted = match injected {
-            true => Vec::new(),
-            false => Configured::all(&config.device, &to_start),
-        };
+        let wanted = (!injected).then(|| Configured::all(&config.device, &to_start));
+        let wanted = wanted.unwrap_or_default();
         Configured::show(&wanted, &metrics);
         let to_start = (0..)
             .zip(to_start)
