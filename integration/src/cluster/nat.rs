@@ -66,15 +66,16 @@ impl Nat {
         self.expire_mappings()
     }
 
-    /// Forwards a TCP port of the public address to the same port at `host`.
+    /// Forwards a TCP port of the current public address to the same port at `host`.
     ///
     /// # Errors
     /// If `nft` fails.
     pub fn forward_port(&self, host: SocketAddr) -> anyhow::Result<()> {
-        let (ip, port) = (host.ip(), host.port());
+        let (public, ip, port) = (self.public_address(), host.ip(), host.port());
         self.nft(&format!(
             "add chain ip home forwarded {{ type nat hook prerouting priority dstnat; }}
-             add rule ip home forwarded iifname \"eth0\" ip daddr != {ip} tcp dport {port} dnat to {ip}
+             flush chain ip home forwarded
+             add rule ip home forwarded iifname \"eth0\" ip daddr {public} tcp dport {port} dnat to {ip}
              add rule ip home through ct status dnat accept\n"
         ))
     }

@@ -4,8 +4,8 @@ use super::Inputs;
 use super::text::duration;
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::fat::lost_after::{self, LostAfter, Timeouts};
-use ullage_model::fat::query;
 use ullage_model::fat::rows::{StandingRow, VendorPlan, VendorRow, VendorState};
+use ullage_model::fat::{departure, query};
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::store::{Read, StoreError};
 use ullage_model::wire::agent::DeviceState;
@@ -18,7 +18,9 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         }
         let plan = query::vendor_plan(inputs.rows, row.vendor)?;
         audits(row, &query::standing(inputs.rows, row.vendor)?, findings);
-        if plan.drain.is_some() && rooms.iter().all(|(_, room)| room.used == 0 && room.leased == 0) {
+        // A vendor that leaves at its owner's request is removed without the operator.
+        let awaits_operator = plan.drain.is_some() && departure::get(inputs.rows, row.vendor)?.is_none();
+        if awaits_operator && rooms.iter().all(|(_, room)| room.used == 0 && room.leased == 0) {
             let name = &row.name;
             let next_step = format!("Stop its agent, and run `ullage admin vendor remove {name}`.");
             findings.push(about(row, Code::VendorDrained, "is drained and empty", next_step));

@@ -16,6 +16,7 @@ const BUCKET: &str = "owner";
 const KEYS: [&str; 3] = ["a", "b", "c"];
 /// High enough that a megabyte earns something within a second.
 const PRICE: &str = "1000000000000000";
+const EXCESSIVE_PRICE: &str = "2000000000000000";
 
 fn content(key: &str) -> Content {
     Content::new(1, key, 300_000)
@@ -34,7 +35,7 @@ fn plan() -> Plan {
 
 /// Stores the objects with two copies, which puts one on `machine` while there is only one other vendor.
 async fn store(cluster: &Cluster, machine: &Machine) -> anyhow::Result<Value> {
-    cluster.admin(0).run(&["class", "set", "STANDARD", "--copies", "2"])?;
+    cluster.admin(0).run(&["class", "set", "STANDARD", "--copies", "2", "--max-price", PRICE])?;
     let s3 = cluster.s3(0);
     s3.create_bucket(BUCKET).await?;
     for key in KEYS {
@@ -231,20 +232,20 @@ async fn an_owner_behind_nat_needs_no_settings() -> anyhow::Result<()> {
     let admin = cluster.admin(0);
 
     // This machine has a forwarded port. Its price keeps data away from it while its address changes.
-    admin.run(&["class", "set", "STANDARD", "--max-price", "1"])?;
     let mut forwarded = Machine::new(cluster.add_host(None, true)?)?;
     let mut home = Machine::new(cluster.add_host(None, true)?)?;
     let router = forwarded.host.clone();
     router.nat()?.forward_port(router.at(9320))?;
     let tokens = [admin.invite_vendor()?, admin.invite_vendor()?];
     let (printed, printed_at_home) = tokio::try_join!(
-        forwarded.join(&tokens[0], &["--price", "2", "--name", "forwarded"]),
+        forwarded.join(&tokens[0], &["--price", EXCESSIVE_PRICE, "--name", "forwarded"]),
         home.join(&tokens[1], &[]),
     )?;
     let public = router.nat()?.public_address();
     ensure!(printed.contains(&format!("reachable at {public}:9320")), "{printed}");
     let moved = cluster.unused_address()?;
     router.nat()?.change_public_address(moved)?;
+    router.nat()?.forward_port(router.at(9320))?;
 
     let public = home.host.nat()?.public_address();
     let reason = format!("outbound-only, because no gateway can connect to {public}:9320");
