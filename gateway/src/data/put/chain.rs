@@ -124,7 +124,8 @@ fn role_by_rates(is_near: bool, write: Option<u64>, read: Option<u64>) -> Role {
     }
 }
 
-fn is_near(context: &GatewayContext, vendor: VendorId) -> bool {
+/// Whether probes show that `vendor` is on the gateway's own network.
+pub(super) fn is_near(context: &GatewayContext, vendor: VendorId) -> bool {
     let round_trip = context.paths.lowest_round_trip(vendor);
     round_trip.is_some_and(|round_trip| round_trip <= NEAR_ROUND_TRIP)
 }

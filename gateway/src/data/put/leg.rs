@@ -14,6 +14,7 @@ use crate::cluster::paths::Way;
 use crate::cluster::session::GatewayContext;
 use crate::crypt::STORED_FRAME;
 use crate::data::chunker::SealedChunk;
+use crate::data::put::chain::is_near;
 use crate::limits::PART_FRAMES;
 use futures::stream::{self, AbortHandle, BoxStream};
 use futures::{FutureExt as _, StreamExt as _};
@@ -264,7 +265,11 @@ impl Leg {
         if self.due(now).is_none_or(|due| due > now) {
             return false;
         }
-        self.allowance = self.context.agents.allowance(self.first);
+        // On a busy machine, new connections make even a local vendor seem distant. Its probes show that it is not.
+        let is_slow = self.hops.iter().any(|hop| hop.received_bytes > 0);
+        if is_slow || !is_near(&self.context, self.first) {
+            self.allowance = self.context.agents.allowance(self.first);
+        }
         self.due(now).is_some_and(|due| due <= now)
     }
 
