@@ -124,6 +124,9 @@ fn chunk_holders(cluster: &Cluster, keys: &[String]) -> anyhow::Result<Vec<(u64,
 /// The largest share of the uplinks that a perfect reader could use. Each set of vendors must itself send the chunks of which
 /// no other vendor has a copy, and the set that needs longest for that determines the time.
 fn placement_bound(uplinks: &[f64], chunks: &[(u64, u32)]) -> f64 {
+    if chunks.is_empty() {
+        return 0.0;
+    }
     let seconds = |set: u32| {
         let confined = chunks.iter().filter(|(_, holders)| holders & !set == 0);
         let members = (0..uplinks.len()).filter(|vendor| set & (1 << vendor) != 0);
@@ -131,7 +134,7 @@ fn placement_bound(uplinks: &[f64], chunks: &[(u64, u32)]) -> f64 {
             / members.map(|vendor| uplinks[vendor]).sum::<f64>()
     };
     let all = (1 << uplinks.len()) - 1;
-    seconds(all) / (1..=all).map(seconds).fold(f64::MIN_POSITIVE, f64::max)
+    seconds(all) / (1..=all).map(seconds).fold(0.0, f64::max)
 }
 
 #[cfg(test)]

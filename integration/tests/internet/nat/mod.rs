@@ -3,6 +3,7 @@
 mod emulation;
 
 use anyhow::{Context as _, ensure};
+use ullage_integration::admin_json::DEFAULT_CLASS;
 use ullage_integration::clients::skip;
 use ullage_integration::cluster::{AgentPlan, Cluster, Line, Placement, Plan};
 use ullage_integration::content::Content;
@@ -97,36 +98,34 @@ async fn stores_reads_and_repairs_between_vendors_behind_different_routers() -> 
     Ok(())
 }
 
-/// Waits until the only vendor serves the first object and stores a new one, and checks that nothing is reported as wrong.
+/// Waits until the first object is readable, a new one is stored, and nothing is reported as wrong.
 async fn recovers(cluster: &Cluster, event: &str) -> anyhow::Result<()> {
-    let started = std::time::Instant::now();
     let recovered = settle::until(settle::deadline(), async || {
-        check(cluster, "first").await?;
         put(cluster, event).await?;
         check(cluster, event).await?;
+        check(cluster, "first").await?;
         let status = cluster.admin(0).status()?;
         ensure!(status.healthy, "{:?}", status.findings);
         Ok(())
     });
-    recovered.await.with_context(|| format!("after {event}"))?;
-    println!("recovered {:.1?} after {event}", started.elapsed());
-    Ok(())
+    recovered.await.with_context(|| format!("after {event}"))
 }
 
 #[tokio::test]
-async fn vendor_reconnects_after_address_change_expired_mapping_and_gateway_restart() -> anyhow::Result<()> {
-    if is_skipped("vendor_reconnects_after_address_change_expired_mapping_and_gateway_restart") {
+async fn vendors_reconnect_after_address_change_expired_mapping_and_gateway_restart() -> anyhow::Result<()> {
+    if is_skipped("vendors_reconnect_after_address_change_expired_mapping_and_gateway_restart") {
         return Ok(());
     }
-    let mut cluster = start(1, 1).await?;
-    let host = cluster.agents[0].host.clone();
+    let mut cluster = start(2, 2).await?;
+    // A write needs both vendors, so it shows that both have reconnected.
+    cluster.admin(0).run(&["class", "set", DEFAULT_CLASS, "--copies", "2", "--least", "2"])?;
     put(&cluster, "first").await?;
 
-    host.nat()?.change_public_address(cluster.unused_address()?)?;
-    recovers(&cluster, "address-change").await?;
-
-    host.nat()?.expire_mappings()?;
-    recovers(&cluster, "expired-mapping").await?;
+    // A vendor needs half a minute to notice either event, so both happen at once.
+    let address = cluster.unused_address()?;
+    cluster.agents[0].host.nat()?.change_public_address(address)?;
+    cluster.agents[1].host.nat()?.expire_mappings()?;
+    recovers(&cluster, "lost-mappings").await?;
 
     cluster.gateways[0].kill()?;
     cluster.gateways[0].restart().await?;
