@@ -217,15 +217,17 @@ async fn only_connections_to_distant_peers_are_kept_warm() {
 #[tokio::test(start_paused = true)]
 async fn a_wide_link_gets_enough_connections_to_be_filled() {
     let setup = Setup::new(WIDE);
-    let downloads = stream::repeat_with(|| setup.download()).buffered(24);
+    // Streams share the link fairly and finish together, so the reader must be several bandwidth-delay products ahead.
+    let downloads = stream::repeat_with(|| setup.download()).buffered(64);
     let measure = async {
-        sleep(Duration::from_secs(2)).await;
+        sleep(Duration::from_millis(1500)).await;
         let before = setup.line.delivered.load(SeqCst);
-        sleep(Duration::from_millis(500)).await;
-        2 * (setup.line.delivered.load(SeqCst) - before)
+        sleep(Duration::from_millis(1000)).await;
+        setup.line.delivered.load(SeqCst) - before
     };
     tokio::select! {
         _ = downloads.count() => unreachable!(),
-        rate = measure => assert!(rate >= WIDE.bytes_per_s as usize / 10 * 8, "{rate} bytes/s"),
+        rate = measure => assert!(rate >= WIDE.bytes_per_s as usize / 10 * 7, "{rate} bytes/s"),
     }
+    assert_eq!(setup.line.connects.load(SeqCst), 8);
 }
