@@ -114,3 +114,34 @@ impl Routes {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{AVOID_FOR, ChunkRefusal, Routes, VendorId};
+
+    const VENDOR: VendorId = VendorId(1);
+
+    async fn order(routes: &Routes) -> Result<Vec<String>, ChunkRefusal> {
+        let (last, others) = routes.all(VENDOR).await?;
+        Ok(others
+            .into_iter()
+            .chain([last])
+            .map(|route| route.address)
+            .collect())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_direct_route_comes_first_unless_it_failed_recently() -> Result<(), ChunkRefusal> {
+        let routes = Routes::default();
+        assert!(order(&routes).await.is_err());
+        routes.learn_gateways(vec!["g1:1".to_owned(), "g2:1".to_owned()]);
+        assert_eq!(order(&routes).await?, ["g2:1", "g1:1"]);
+        routes.learn_vendors(&[(VENDOR, "v:1".to_owned())]);
+        assert_eq!(order(&routes).await?, ["v:1", "g1:1", "g2:1"]);
+        routes.failed(VENDOR, &routes.direct(VENDOR).await?);
+        assert_eq!(order(&routes).await?, ["g2:1", "g1:1", "v:1"]);
+        tokio::time::sleep(AVOID_FOR).await;
+        assert_eq!(order(&routes).await?, ["v:1", "g1:1", "g2:1"]);
+        Ok(())
+    }
+}

@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
 use http::HeaderMap;
+use http_body_util::{BodyExt as _, StreamBody};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -31,6 +32,7 @@ const BUCKET: &str = "outbound";
 const VENDOR_PORT: u16 = 9330;
 /// Unauthenticated connections that a gateway keeps.
 const HANDSHAKES_MAX: usize = 512;
+const RELAYS_PER_SENDER: usize = 8;
 
 fn outbound_agent() -> AgentPlan {
     AgentPlan {
@@ -82,7 +84,10 @@ async fn outbound_only_vendors_store_serve_and_repair() -> anyhow::Result<()> {
     cluster.gateways[1].restart().await?;
     cluster.s3(1).check(BUCKET, "object", content).await?;
 
-    // The removed vendor keeps trying to connect.
+    // The gateway that a vendor tries first for a relay is down, but still in its list.
+    let down = usize::from(cluster.gateways[1].address.to_string() < cluster.gateways[0].address.to_string());
+    cluster.gateways[down].kill()?;
+    let admin = cluster.admin(1 - down);
     let removed = admin.fullest_vendor()?;
     let removed_id = VendorId(removed.vendor.0.parse()?);
     admin.run(&["vendor", "remove", &removed.name, "--force"])?;
@@ -93,15 +98,16 @@ async fn outbound_only_vendors_store_serve_and_repair() -> anyhow::Result<()> {
         Ok(())
     })
     .await?;
-    let mut relayed = 0.0;
-    for gateway in &cluster.gateways {
-        relayed += metric(gateway, "ullage_gateway_relayed_bytes_total").await?;
-    }
+    let relayed = metric(&cluster.gateways[1 - down], "ullage_gateway_relayed_bytes_total").await?;
+    cluster.gateways[down].restart().await?;
     ensure!(relayed >= 1_500_000.0, "{relayed} bytes were relayed");
     wait_for_connections(&cluster, 2).await?;
 
     let port = cluster.gateways[0].host.at(VENDOR_PORT);
     only_current_vendors_may_use_the_port(&cluster, port, removed_id).await?;
+    let current = admin.vendors()?.into_iter().find(|vendor| vendor.vendor != removed.vendor);
+    let current = VendorId(current.context("no other vendor")?.vendor.0.parse()?);
+    relays_of_one_vendor_are_bounded(&cluster, port, current).await?;
     unauthenticated_connections_are_bounded(&cluster, port).await?;
     settle::until(ready_deadline(), async || {
         cluster.s3(0).check(BUCKET, "object", content).await?;
@@ -151,7 +157,28 @@ async fn only_current_vendors_may_use_the_port(cluster: &Cluster, port: SocketAd
     Ok(())
 }
 
-/// One connection too many closes the oldest at once, and the others are closed after their timeout.
+async fn relays_of_one_vendor_are_bounded(cluster: &Cluster, port: SocketAddr, vendor: VendorId) -> anyhow::Result<()> {
+    let authority = Authority::derive(&ClusterSecret::read(&cluster.cluster_secret())?)?;
+    let credentials = Credentials::issued_by(&authority, Identity::Vendor(vendor), SystemTime::now())?;
+    let client = Client::new(Arc::new(TokioNetwork), credentials, ClientLimits::default());
+    let target = Target {
+        address: port.to_string(),
+        expect: Expect::AnyGateway,
+        lane: 0,
+    };
+    let requests = (0..=RELAYS_PER_SENDER).map(|_| {
+        let body = futures::stream::pending::<std::io::Result<hyper::body::Frame<Bytes>>>();
+        let body = StreamBody::new(body).boxed_unsync();
+        Box::pin(client.open(&target, routes::CHUNK_PUT, HeaderMap::new(), body))
+    });
+    let (first, _, _waiting) = futures::future::select_all(requests).await;
+    let refusal: ChunkRefusal = codec::decode(&first?.into_body().collect().await?.to_bytes())?;
+    ensure!(refusal == ChunkRefusal::Overloaded, "{refusal}");
+    Ok(())
+}
+
+/// More connections than a gateway keeps are all closed, and displace no vendor. `transport/tests/reversed.rs` checks which
+/// of them are closed when.
 async fn unauthenticated_connections_are_bounded(cluster: &Cluster, port: SocketAddr) -> anyhow::Result<()> {
     let mut streams = Vec::new();
     for _ in 0..=HANDSHAKES_MAX {
