@@ -176,7 +176,7 @@ pub enum Obstacle {
     NoRoom(Vec<String>),
     /// The vendors that could send or receive one are near their monthly traffic limits.
     TrafficLimit,
-    /// This limit excludes every vendor that could otherwise have one.
+    /// This limit excludes every vendor that could otherwise have one, or is why a copy must move.
     Limit(Limit),
 }
 
@@ -225,18 +225,20 @@ pub fn need(rows: &impl Read, vendors: &Vendors, chunk: &StoredChunk) -> Result<
         MoveReason::Placement
     };
     let mut found = targets(vendors, &class, chunk, None);
-    let lacks_copies = || {
-        let held = counted_sites(vendors, &class, chunk, None);
-        let exceeds_limits = Limits::of(&class).capacity(&[], &held) < held.len().min(class.copies as usize);
-        chunk.health.lacks_copies() || exceeds_limits
+    let exceeded = || {
+        let (held, limits) = (counted_sites(vendors, &class, chunk, None), Limits::of(&class));
+        limits.obstacle(&held, held.len().min(class.copies as usize), 0)
     };
-    if found.is_err() && lacks_copies() {
+    if found.is_err() && (chunk.health.lacks_copies() || exceeded().is_some()) {
         // Better a copy in a zone that has one than none: it moves on when another zone has room.
         let anywhere = ClassRow {
             zones: 0,
             ..class.clone()
         };
         found = targets(vendors, &anywhere, chunk, None).or(found);
+    }
+    if found == Err(Obstacle::NoVendor) && !chunk.health.lacks_copies() {
+        found = Err(exceeded().map_or(Obstacle::NoVendor, Obstacle::Limit));
     }
     Ok(match found {
         Ok(targets) => Need::Copy {

@@ -23,12 +23,14 @@ use features::Features;
 use quota::Bounds;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
+use ullage_model::admin::AdminCommand;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::command::{Actor, BucketRef, Command, Reply, SessionCommand};
 use ullage_model::fat::keys::SETTLED;
 use ullage_model::fat::query;
 use ullage_model::fat::query::ErasePermit;
 use ullage_model::fat::rows::{CopyState, LeaseState, SessionState, StoredChunk, VendorState};
+use ullage_model::fat::trust::TrustCommand;
 use ullage_model::ids::{BucketId, LeaseId, SessionId, VendorId};
 use ullage_model::limits::{CHUNK_BYTES_MIN, OUTCOME_KEPT_MS};
 use ullage_model::namespace::keys;
@@ -465,6 +467,11 @@ impl Cluster {
                 forced: false,
             };
             self.world.decide(&stays);
+            // A vendor on probation gets nothing of a class with one copy.
+            if query::probation(&self.world.rows, vendor).unwrap().is_some() {
+                let end = AdminCommand::Trust(TrustCommand::SetProbation(vendor, None));
+                self.world.submit(session, SessionCommand::Admin(Box::new(end)));
+            }
             let room = self.room_of(&self.agents[at]);
             assert_eq!((room.leased, room.used, room.erasing), (0, 0, 0));
             if room.capacity > 0 {

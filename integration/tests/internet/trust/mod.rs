@@ -256,7 +256,7 @@ async fn vendors_on_probation_hold_one_copy_until_they_have_passed_their_audits(
     store.prints("vendor list", "0/100")?;
     store.wait_for_findings(&["probation_stalled"], "vendor-3").await?;
 
-    store.run("class set STANDARD --copies 3")?;
+    store.run("class set STANDARD --copies 3 --least 3")?;
     store.put_is_rejected("on probation").await?;
     store.wait_for_findings(&["class_unwritable", "repair_blocked"], "on probation").await?;
     store.wait_for_holders("object", &[&[0, 1]]).await?;
