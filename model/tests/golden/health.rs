@@ -3,15 +3,26 @@
 use crate::check;
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::codec::{decode, encode_at};
+use ullage_model::fat::lost_after::LostAfter;
 use ullage_model::health::{Code, Finding, HealthReport, Subject, Unreadable};
-use ullage_model::ids::{CopyId, DeviceId, Epoch, VendorId};
+use ullage_model::ids::{CopyId, DeviceId, Epoch, LeaseId, VendorId};
 use ullage_model::wire::agent::{ClosedLeases, Heartbeat, Heartbeat5, HeartbeatReply, HeartbeatReply5};
 use ullage_model::wire::disks::{DeviceDisk, DeviceSpace, DiskReport, FileSystemId, SpaceReport};
+use ullage_model::wire::line::{LineReport, SendProgress};
+use ullage_model::wire::outbound::GatewayPorts;
 use ullage_model::wire::scrub::{DeviceScrub, ScrubOrders, ScrubReport};
+use ullage_model::wire::traffic::TrafficReport;
 use ullage_model::wire::upkeep::{Quarantined, ScrubState, UpkeepReply, UpkeepReply2};
 
 const VENDOR: VendorId = VendorId(300);
 const DEVICE: DeviceId = DeviceId(2);
+pub(crate) const TRAFFIC: TrafficReport = TrafficReport {
+    upload_rate: Some(625_000),
+    download_rate: None,
+    monthly_limit: Some(1 << 40),
+    sent_bytes: 1 << 30,
+    received_bytes: 1 << 35,
+};
 
 fn findings() -> Vec<Finding> {
     let findings = [
@@ -84,6 +95,16 @@ fn heartbeat() {
     let new = Heartbeat {
         disks: DiskReport { devices: vec![disk] },
         scrubs: scrubs(),
+        traffic: TRAFFIC,
+        line: LineReport {
+            allowance_ms: 7000,
+            sending: vec![SendProgress {
+                copy: CopyId::default(),
+                to: VENDOR,
+                lease: LeaseId(70_000),
+                received_bytes: 1 << 20,
+            }],
+        },
         ..old.clone().into()
     };
     check("health", &old);
@@ -118,6 +139,10 @@ fn heartbeat_reply() {
             request: 7,
             damaged: vec![CopyId::default()],
         },
+        gateways: GatewayPorts {
+            addresses: vec!["gateway-1:9330".into()],
+        },
+        urgent: vec![CopyId::default().chunk],
         ..old.clone().into()
     };
     check("health", &old);
@@ -155,6 +180,14 @@ fn status_of_the_leader() {
             vendors: vec![(VENDOR, vec![space])],
         },
         scrubs: vec![(VENDOR, scrubs())],
+        traffic: vec![(VENDOR, TRAFFIC)],
+        lost_after: vec![(
+            VENDOR,
+            LostAfter {
+                offline_ms: 50_400_000,
+                remaining_ms: Some(60_000),
+            },
+        )],
         ..old.clone().into()
     };
     check("health", &new);

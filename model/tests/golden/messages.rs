@@ -23,8 +23,9 @@ use ullage_model::wire::agent::{
 use ullage_model::wire::chunk::{Grant, PublicKey, Signature};
 use ullage_model::wire::metad::{
     AllocateRequest, Answer, BucketSettings, ByteRange, Found, ListReply, ListRequest, ListedVersion,
-    LocateSource, LocatedPart, LocatedSpan, ObjectAnswer, PageSize, Query, QueryReply, RenewSessionReply2,
-    SpanPlace, UploadedPart, UploadsReply, UploadsRequest, VendorInfo, VersionsReply, VersionsRequest,
+    LocateSource, LocatedPart, LocatedSpan, ObjectAnswer, PageSize, Query, QueryReply, RenewSessionReply,
+    RenewSessionReply2, RenewSessionReply3, SpanPlace, UploadedPart, UploadsReply, UploadsRequest,
+    VendorInfo, VersionsReply, VersionsRequest,
 };
 use ullage_model::wire::upkeep::{
     MovesDone, Quarantined, Relief, ScrubState, Strain, UpkeepReply2, VendorUpkeep,
@@ -413,6 +414,20 @@ fn what_keeps_gateways_of_earlier_releases_going() {
             budget_bytes: 1 << 30,
             used_bytes: 5,
         },
+    };
+    check("sample", &renewed);
+    let released = RenewSessionReply3 {
+        format_level: 6,
+        ..renewed.into()
+    };
+    check("sample", &released);
+    let renewed = RenewSessionReply {
+        traffic: vec![(VENDOR, crate::health::TRAFFIC)],
+        trust: ullage_model::wire::trust::TrustRules {
+            on_probation: vec![VENDOR],
+            owner_assigned: vec![VENDOR; 2],
+        },
+        ..released.into()
     };
     check("sample", &renewed);
     let allocate = AllocateRequest {

@@ -62,7 +62,10 @@ impl Store {
 
     async fn put(&self, key: &str, bytes: u64) -> anyhow::Result<()> {
         let body = Body::Content(Content::new(self.seed, key, bytes));
-        settle::until(TIMEOUT, async || self.s3.put(BUCKET, key, body).await?.expect(200)).await?;
+        settle::until(TIMEOUT, async || {
+            self.s3.put(BUCKET, key, body).await?.expect(200)
+        })
+        .await?;
         Ok(())
     }
 
@@ -89,8 +92,11 @@ impl Store {
         let chunks = self.admin.fat_show(BUCKET, key)?.chunks;
         let copies = chunks.iter().flat_map(|chunk| &chunk.copies);
         let good = copies.filter(|copy| copy.state == "good");
-        good.map(|copy| self.cluster.agent_named(names.get(&copy.vendor).context("unknown vendor")?))
-            .collect()
+        good.map(|copy| {
+            self.cluster
+                .agent_named(names.get(&copy.vendor).context("unknown vendor")?)
+        })
+        .collect()
     }
 
     async fn wait_for_holders(&self, key: &str, agents: &[usize]) -> anyhow::Result<()> {
@@ -108,7 +114,8 @@ impl Store {
             let status = self.admin.status()?;
             for (code, text) in expected {
                 let mut findings = status.findings.iter().filter(|finding| finding.code == *code);
-                let found = findings.any(|finding| finding.cause.contains(text) || finding.next_step.contains(text));
+                let found =
+                    findings.any(|finding| finding.cause.contains(text) || finding.next_step.contains(text));
                 ensure!(found, "no {code} with {text:?}: {status:?}");
             }
             Ok(status)
@@ -137,9 +144,14 @@ impl Store {
         node.restart().await?;
         settle::until(TIMEOUT, async || {
             let vendor = self.vendor(agent)?;
-            ensure!(vendor["state"] == "alive" && vendor["traffic"]["state"] == state, "{vendor}");
+            ensure!(
+                vendor["state"] == "alive" && vendor["traffic"]["state"] == state,
+                "{vendor}"
+            );
             let paths = self.admin.paths()?;
-            let path = paths.iter().find(|path| path.vendor.0 == vendor["vendor"].to_string());
+            let path = paths
+                .iter()
+                .find(|path| path.vendor.0 == vendor["vendor"].to_string());
             let reason = path.context("no path")?.discarded.clone().unwrap_or_default();
             ensure!(reason.contains("monthly") == (state != "normal"), "{paths:?}");
             Ok(())
@@ -155,25 +167,40 @@ async fn rates_hold_for_writes_reads_and_moves_and_usage_survives_a_crash() -> a
     const SHORTEST: Duration = Duration::from_millis(2800);
     let limited = AgentPlan {
         outbound_only: true,
-        ..agent("upload_rate = \"4 Mbit/s\"\ndownload_rate = \"4000kbps\"\nmonthly_traffic = \"10GB\"\nshutdown_patience_s = 0")
+        ..agent(
+            "upload_rate = \"4 Mbit/s\"\ndownload_rate = \"4000kbps\"\nmonthly_traffic = \"10GB\"\nshutdown_patience_s = 0",
+        )
     };
     let mut store = Store::start("rates", 1, vec![limited]).await?;
     store.put("first", OBJECT_BYTES).await?;
 
     let content = Content::new(store.seed, "large", BYTES);
     let began = Instant::now();
-    store.s3.put(BUCKET, "large", Body::Content(content)).await?.expect(200)?;
+    store
+        .s3
+        .put(BUCKET, "large", Body::Content(content))
+        .await?
+        .expect(200)?;
     ensure!(began.elapsed() >= SHORTEST, "written in {:?}", began.elapsed());
     let began = Instant::now();
     let read = || store.s3.check(BUCKET, "large", content);
     tokio::try_join!(read(), read())?;
-    ensure!(began.elapsed() >= 2 * SHORTEST, "read twice in {:?}", began.elapsed());
+    ensure!(
+        began.elapsed() >= 2 * SHORTEST,
+        "read twice in {:?}",
+        began.elapsed()
+    );
 
     let table = store.admin.run(&["vendor", "list"])?;
     ensure!(table.contains("up 4 Mbit/s, down 4 Mbit/s"), "{table}");
     // Up to 1 MiB may remain unsaved.
     let saved_bytes = 3 * BYTES - (1 << 20);
-    let used = |usage: &Value| ["sent_bytes", "received_bytes"].iter().filter_map(|name| usage[name].as_u64()).sum::<u64>();
+    let used = |usage: &Value| {
+        ["sent_bytes", "received_bytes"]
+            .iter()
+            .filter_map(|name| usage[name].as_u64())
+            .sum::<u64>()
+    };
     settle::until(TIMEOUT, async || {
         let traffic = &store.vendor(0)?["traffic"];
         ensure!(traffic["sent_bytes"].as_u64() > Some(2 * BYTES), "{traffic}");
@@ -188,8 +215,13 @@ async fn rates_hold_for_writes_reads_and_moves_and_usage_survives_a_crash() -> a
     .await?;
     store.cluster.agents[0].kill()?;
     store.cluster.agents[0].restart().await?;
-    let remembered = store.agent_metric(0, "ullage_agent_month_traffic_bytes", "").await?;
-    ensure!(remembered > f64::from(u32::try_from(saved_bytes)?), "{remembered}");
+    let remembered = store
+        .agent_metric(0, "ullage_agent_month_traffic_bytes", "")
+        .await?;
+    ensure!(
+        remembered > f64::from(u32::try_from(saved_bytes)?),
+        "{remembered}"
+    );
 
     store.add_agent().await?;
     let began = Instant::now();
@@ -200,7 +232,8 @@ async fn rates_hold_for_writes_reads_and_moves_and_usage_survives_a_crash() -> a
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_vendor_is_spared_near_its_monthly_limit_and_keeps_a_reserve_for_urgent_repair() -> anyhow::Result<()> {
+async fn a_vendor_is_spared_near_its_monthly_limit_and_keeps_a_reserve_for_urgent_repair()
+-> anyhow::Result<()> {
     let limited = agent("monthly_traffic = \"10GB\"\nshutdown_patience_s = 0");
     let mut store = Store::start("monthly", 2, vec![limited; 2]).await?;
     let used = |percent: u64| ("sent_bytes", MONTHLY_BYTES / 100 * percent);
@@ -218,7 +251,10 @@ async fn a_vendor_is_spared_near_its_monthly_limit_and_keeps_a_reserve_for_urgen
     }
     // On a busy machine a few reads are hedged.
     let reads = store.agent_metric(0, "ullage_agent_reads_total", "").await?;
-    ensure!(reads < 10.0, "{reads} of 20 reads went to the vendor near its limit");
+    ensure!(
+        reads < 10.0,
+        "{reads} of 20 reads went to the vendor near its limit"
+    );
     store.add_agent().await?;
     store.put("new", OBJECT_BYTES).await?;
     store.wait_for_holders("new", &[1, 2]).await?;
@@ -231,7 +267,10 @@ async fn a_vendor_is_spared_near_its_monthly_limit_and_keeps_a_reserve_for_urgen
     ];
     ensure!(!store.wait_for_findings(&expected).await?.healthy);
     store.s3.get(BUCKET, "old").await?.expect(500)?;
-    ensure!(store.holders("old")?.iter().eq(&[0, 1]), "a refusal was taken for damage");
+    ensure!(
+        store.holders("old")?.iter().eq(&[0, 1]),
+        "a refusal was taken for damage"
+    );
     store.check("new", OBJECT_BYTES).await?;
 
     // Both objects are now on their last copy. The vendor at its limit sends one and receives the other.
@@ -253,7 +292,11 @@ async fn repair_waits_for_a_vendor_with_its_own_timeout_unless_one_copy_is_left(
     store.wait_for_holders("object", &[0, 1, 2]).await?;
     store.add_agent().await?;
     store.add_agent().await?;
-    let set = |store: &Store, agent, time| store.admin.run(&["vendor", "set", store.name(agent), "--lost-after", time]);
+    let set = |store: &Store, agent, time| {
+        store
+            .admin
+            .run(&["vendor", "set", store.name(agent), "--lost-after", time])
+    };
     let refused = set(&store, 0, "31d").err().context("31 days were accepted")?;
     ensure!(refused.to_string().contains("at most 30 days"), "{refused}");
     for agent in [0, 1] {
@@ -270,7 +313,10 @@ async fn repair_waits_for_a_vendor_with_its_own_timeout_unless_one_copy_is_left(
     let status = store.wait_for_findings(&postponed).await?;
     ensure!(status.finding("vendor_lost").is_none(), "{status:?}");
     let vendor = store.vendor(0)?;
-    ensure!(vendor["plan"] == "stay" && vendor["lost_in_ms"].is_u64(), "{vendor}");
+    ensure!(
+        vendor["plan"] == "stay" && vendor["lost_in_ms"].is_u64(),
+        "{vendor}"
+    );
     store.wait_for_holders("object", &[1, 2]).await?;
 
     // In the morning its copy counts again. Then the next night begins.

@@ -58,7 +58,10 @@ async fn drain_slow_vendor(admin: &Admin) -> anyhow::Result<()> {
     admin.run(&["vendor", "drain", SLOW])?;
     settle::until(TIMEOUT, async || {
         let vendors = admin.vendors()?;
-        let slow = vendors.iter().find(|row| row.name == SLOW).context("no slow vendor")?;
+        let slow = vendors
+            .iter()
+            .find(|row| row.name == SLOW)
+            .context("no slow vendor")?;
         let left = admin.fat_copies(&slow.vendor)?.len();
         ensure!(left == 0, "{left} copies are left");
         Ok(())
@@ -68,7 +71,9 @@ async fn drain_slow_vendor(admin: &Admin) -> anyhow::Result<()> {
 
 fn audits(admin: &Admin) -> anyhow::Result<Value> {
     let rows: Vec<Value> = serde_json::from_str(&admin.run(&["--json", "vendor", "audits"])?)?;
-    rows.into_iter().find(|row| row["name"] == SLOW).context("no slow vendor")
+    rows.into_iter()
+        .find(|row| row["name"] == SLOW)
+        .context("no slow vendor")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -111,11 +116,16 @@ async fn a_saturated_vendor_stays_online_passes_audits_and_is_drained() -> anyho
         settle::until(TIMEOUT, async || s3.check(BUCKET, key, content(key)).await).await?;
     }
     let row = audits(&admin)?;
-    ensure!(row["wrong"] == 0 && row["slow"] == 0 && row["distrusted"] == false, "{row}");
+    ensure!(
+        row["wrong"] == 0 && row["slow"] == 0 && row["distrusted"] == false,
+        "{row}"
+    );
     let log = cluster.metads[0].daemon.log()?;
     let is_complaint = |line: &&str| {
         line.contains("is silent") && line.contains(SLOW)
-            || ["unreachable", "damaged", "no progress"].iter().any(|word| line.contains(word))
+            || ["unreachable", "damaged", "no progress"]
+                .iter()
+                .any(|word| line.contains(word))
     };
     let complaints: Vec<&str> = log[log_start..].lines().filter(is_complaint).collect();
     ensure!(complaints.is_empty(), "{complaints:#?}");
@@ -125,7 +135,8 @@ async fn a_saturated_vendor_stays_online_passes_audits_and_is_drained() -> anyho
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slow_vendor_is_drained_from_the_other_copies() -> anyhow::Result<()> {
     let test = "a_slow_vendor_is_drained_from_the_other_copies";
-    let Some(mut cluster) = start(test, 2, "vendors.audits_per_day = 0\nvendors.stale_ms = 30000").await? else {
+    let Some(mut cluster) = start(test, 2, "vendors.audits_per_day = 0\nvendors.stale_ms = 30000").await?
+    else {
         return Ok(());
     };
     add_local_vendor(&mut cluster).await?;

@@ -27,7 +27,10 @@ fn bash(host: &Host, script: &str) -> anyhow::Result<Child> {
 /// Makes `host` open a connection to `listener` and echo what it receives.
 async fn echo_from(host: &Host, listener: &TcpListener) -> anyhow::Result<(Child, TcpStream)> {
     let address = listener.local_addr()?;
-    let child = bash(host, &format!("exec cat <>/dev/tcp/{}/{} >&0", address.ip(), address.port()))?;
+    let child = bash(
+        host,
+        &format!("exec cat <>/dev/tcp/{}/{} >&0", address.ip(), address.port()),
+    )?;
     let (mut stream, _) = timeout(settle::deadline(), listener.accept()).await??;
     assert!(echoes(&mut stream, settle::deadline()).await?);
     Ok((child, stream))
@@ -78,7 +81,10 @@ async fn router_masquerades_drops_inbound_connections_and_forgets_mappings() -> 
     // Nothing listens, so a packet that got through would be refused at once, and bash would exit.
     for address in [host.ip, nat.public_address()] {
         let mut attempt = bash(&outsider, &format!(": </dev/tcp/{address}/9320"))?;
-        assert!(timeout(SILENCE, attempt.wait()).await.is_err(), "{address} responded");
+        assert!(
+            timeout(SILENCE, attempt.wait()).await.is_err(),
+            "{address} responded"
+        );
     }
 
     let (_echo, mut stream) = echo_from(&host, &listener).await?;

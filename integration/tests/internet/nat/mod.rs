@@ -81,7 +81,10 @@ async fn stores_reads_and_repairs_between_vendors_behind_different_routers() -> 
         for key in keys {
             let copies = admin.fat_show(BUCKET, key)?.chunks.remove(0).copies;
             let holds = |vendor| copies.iter().any(|copy| &copy.vendor == vendor);
-            ensure!(holds(&source.vendor) && holds(&target.vendor), "{key} has {copies:?}");
+            ensure!(
+                holds(&source.vendor) && holds(&target.vendor),
+                "{key} has {copies:?}"
+            );
         }
         let chunks = admin.status()?.chunks.context("chunks are not counted")?;
         ensure!(chunks.are_well(), "{chunks:?}");
@@ -118,7 +121,9 @@ async fn vendors_reconnect_after_address_change_expired_mapping_and_gateway_rest
     }
     let mut cluster = start(2, 2).await?;
     // A write needs both vendors, so it shows that both have reconnected.
-    cluster.admin(0).run(&["class", "set", DEFAULT_CLASS, "--copies", "2", "--least", "2"])?;
+    cluster
+        .admin(0)
+        .run(&["class", "set", DEFAULT_CLASS, "--copies", "2", "--least", "2"])?;
     put(&cluster, "first").await?;
 
     // A vendor needs half a minute to notice either event, so both happen at once.

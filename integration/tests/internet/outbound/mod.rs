@@ -51,7 +51,11 @@ async fn wait_for_connections(cluster: &Cluster, vendors: u8) -> anyhow::Result<
     settle::until(ready_deadline(), async || {
         for gateway in &cluster.gateways {
             let connected = metric(gateway, "ullage_gateway_vendors_connected").await?;
-            ensure!((connected - f64::from(vendors)).abs() < 0.5, "{} has {connected} vendors", gateway.name);
+            ensure!(
+                (connected - f64::from(vendors)).abs() < 0.5,
+                "{} has {connected} vendors",
+                gateway.name
+            );
         }
         Ok(())
     })
@@ -68,7 +72,11 @@ async fn outbound_only_vendors_store_serve_and_repair() -> anyhow::Result<()> {
     })
     .await?;
     for agent in &cluster.agents {
-        ensure!(TcpStream::connect(agent.address).await.is_err(), "{} listens", agent.name);
+        ensure!(
+            TcpStream::connect(agent.address).await.is_err(),
+            "{} listens",
+            agent.name
+        );
     }
     wait_for_connections(&cluster, 3).await?;
     let admin = cluster.admin(0);
@@ -93,7 +101,9 @@ async fn outbound_only_vendors_store_serve_and_repair() -> anyhow::Result<()> {
     admin.run(&["vendor", "remove", &removed.name, "--force"])?;
     settle::until(settle::deadline(), async || {
         let copies = admin.fat_show(BUCKET, "object")?.chunks.remove(0).copies;
-        let good = copies.iter().filter(|copy| copy.state == "good" && copy.vendor != removed.vendor);
+        let good = copies
+            .iter()
+            .filter(|copy| copy.state == "good" && copy.vendor != removed.vendor);
         ensure!(good.count() == 2, "not repaired: {copies:?}");
         Ok(())
     })
@@ -105,7 +115,10 @@ async fn outbound_only_vendors_store_serve_and_repair() -> anyhow::Result<()> {
 
     let port = cluster.gateways[0].host.at(VENDOR_PORT);
     only_current_vendors_may_use_the_port(&cluster, port, removed_id).await?;
-    let current = admin.vendors()?.into_iter().find(|vendor| vendor.vendor != removed.vendor);
+    let current = admin
+        .vendors()?
+        .into_iter()
+        .find(|vendor| vendor.vendor != removed.vendor);
     let current = VendorId(current.context("no other vendor")?.vendor.0.parse()?);
     relays_of_one_vendor_are_bounded(&cluster, port, current).await?;
     unauthenticated_connections_are_bounded(&cluster, port).await?;
@@ -114,13 +127,20 @@ async fn outbound_only_vendors_store_serve_and_repair() -> anyhow::Result<()> {
         let paths = admin.run(&["--json", "path"])?;
         let probes = cluster.gateways[0].daemon.metrics().await?;
         let answered = metrics::sum(&probes, "ullage_gateway_probes_total", "outcome=\"answered\"");
-        ensure!(answered.is_some_and(|answered| answered > 0.0), "no probe was answered: {paths}");
+        ensure!(
+            answered.is_some_and(|answered| answered > 0.0),
+            "no probe was answered: {paths}"
+        );
         Ok(())
     })
     .await
 }
 
-async fn only_current_vendors_may_use_the_port(cluster: &Cluster, port: SocketAddr, removed: VendorId) -> anyhow::Result<()> {
+async fn only_current_vendors_may_use_the_port(
+    cluster: &Cluster,
+    port: SocketAddr,
+    removed: VendorId,
+) -> anyhow::Result<()> {
     let authority = Authority::derive(&ClusterSecret::read(&cluster.cluster_secret())?)?;
     let target = Target {
         address: port.to_string(),
@@ -129,7 +149,9 @@ async fn only_current_vendors_may_use_the_port(cluster: &Cluster, port: SocketAd
     };
     let request = async |credentials: Credentials, path: &str| {
         let client = Client::new(Arc::new(TokioNetwork), credentials, ClientLimits::default());
-        client.call_bytes(&target, path, HeaderMap::new(), Bytes::new(), ready_deadline()).await
+        client
+            .call_bytes(&target, path, HeaderMap::new(), Bytes::new(), ready_deadline())
+            .await
     };
     let issued = |identity| Credentials::issued_by(&authority, identity, SystemTime::now());
     for (identity, path, expected) in [
@@ -141,8 +163,15 @@ async fn only_current_vendors_may_use_the_port(cluster: &Cluster, port: SocketAd
         let is_expected = matches!(response, Err(CallError::Status { status, .. }) if status == expected);
         ensure!(is_expected, "{identity} {path}: {response:?}");
     }
-    let response = request(Credentials::anonymous(authority.fingerprint())?, routes::CHUNK_PUT).await;
-    ensure!(matches!(response, Err(CallError::NotSent { .. })), "no certificate: {response:?}");
+    let response = request(
+        Credentials::anonymous(authority.fingerprint())?,
+        routes::CHUNK_PUT,
+    )
+    .await;
+    ensure!(
+        matches!(response, Err(CallError::NotSent { .. })),
+        "no certificate: {response:?}"
+    );
     let response = request(issued(Identity::Vendor(removed))?, routes::CHUNK_PUT).await;
     let Err(CallError::Application(refusal)) = response else {
         bail!("a removed vendor got {response:?}");
@@ -153,11 +182,18 @@ async fn only_current_vendors_may_use_the_port(cluster: &Cluster, port: SocketAd
     let mut stream = TcpStream::connect(port).await?;
     stream.write_all(&preamble(removed, 0)).await?;
     let received = timeout(ready_deadline(), stream.read(&mut [0])).await??;
-    ensure!(received == 0, "the gateway starts a handshake with a removed vendor");
+    ensure!(
+        received == 0,
+        "the gateway starts a handshake with a removed vendor"
+    );
     Ok(())
 }
 
-async fn relays_of_one_vendor_are_bounded(cluster: &Cluster, port: SocketAddr, vendor: VendorId) -> anyhow::Result<()> {
+async fn relays_of_one_vendor_are_bounded(
+    cluster: &Cluster,
+    port: SocketAddr,
+    vendor: VendorId,
+) -> anyhow::Result<()> {
     let authority = Authority::derive(&ClusterSecret::read(&cluster.cluster_secret())?)?;
     let credentials = Credentials::issued_by(&authority, Identity::Vendor(vendor), SystemTime::now())?;
     let client = Client::new(Arc::new(TokioNetwork), credentials, ClientLimits::default());
@@ -186,7 +222,10 @@ async fn unauthenticated_connections_are_bounded(cluster: &Cluster, port: Socket
     }
     for (index, stream) in streams.iter_mut().enumerate() {
         let received = timeout(ready_deadline(), stream.read(&mut [0])).await;
-        ensure!(matches!(received, Ok(Ok(0) | Err(_))), "connection {index} stays open");
+        ensure!(
+            matches!(received, Ok(Ok(0) | Err(_))),
+            "connection {index} stays open"
+        );
     }
     wait_for_connections(cluster, 2).await
 }
@@ -202,7 +241,12 @@ async fn restart_with_port(gateway: &mut Node, advertised_port: u16) -> anyhow::
 
 /// Waits until the only finding about connections is `expected`: its code, and a part of its cause.
 async fn wait_for_finding(cluster: &Cluster, expected: Option<(Code, &str)>) -> anyhow::Result<()> {
-    let codes = [Code::VendorUnreachable, Code::GatewayLacksVendors, Code::GatewayIsolated, Code::VendorOffline];
+    let codes = [
+        Code::VendorUnreachable,
+        Code::GatewayLacksVendors,
+        Code::GatewayIsolated,
+        Code::VendorOffline,
+    ];
     settle::until(Duration::from_secs(90), async || {
         let mut findings = cluster.admin(0).findings()?;
         findings.retain(|finding| codes.iter().any(|code| code.name() == finding.code));
@@ -226,7 +270,11 @@ async fn findings_name_the_reason_why_a_vendor_is_not_connected() -> anyhow::Res
     .await?;
     let vendor = cluster.add_agent(&outbound_agent())?;
     cluster.agents[vendor].restart().await?;
-    wait_for_finding(&cluster, Some((Code::VendorUnreachable, "no gateway has a vendor port"))).await?;
+    wait_for_finding(
+        &cluster,
+        Some((Code::VendorUnreachable, "no gateway has a vendor port")),
+    )
+    .await?;
     let table = cluster.admin(0).run(&["vendor", "list"])?;
     ensure!(table.contains("unreachable"), "{table}");
 
@@ -237,12 +285,19 @@ async fn findings_name_the_reason_why_a_vendor_is_not_connected() -> anyhow::Res
     wait_for_finding(&cluster, Some((Code::VendorUnreachable, &closed))).await?;
 
     restart_with_port(&mut cluster.gateways[1], VENDOR_PORT).await?;
-    wait_for_finding(&cluster, Some((Code::GatewayLacksVendors, "it has no vendor port"))).await?;
+    wait_for_finding(
+        &cluster,
+        Some((Code::GatewayLacksVendors, "it has no vendor port")),
+    )
+    .await?;
 
     restart_with_port(&mut cluster.gateways[0], VENDOR_PORT).await?;
     wait_for_finding(&cluster, None).await?;
     cluster.wait_for_vendors(1).await?;
     let log = cluster.agents[vendor].daemon.log()?;
-    ensure!(log.contains(Code::VendorUnreachable.name()), "the vendor's log lacks the finding");
+    ensure!(
+        log.contains(Code::VendorUnreachable.name()),
+        "the vendor's log lacks the finding"
+    );
     Ok(())
 }

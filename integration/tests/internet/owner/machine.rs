@@ -85,7 +85,11 @@ impl Machine {
         let output = output_within(&mut self.command(arguments)?, settle::deadline())?;
         let printed = String::from_utf8([output.stdout, output.stderr].concat())?;
         let is_expected = output.status.code() == Some(status) && printed.contains(text);
-        ensure!(is_expected, "{arguments:?} ended with {}:\n{printed}", output.status);
+        ensure!(
+            is_expected,
+            "{arguments:?} ended with {}:\n{printed}",
+            output.status
+        );
         Ok(printed)
     }
 
@@ -109,7 +113,10 @@ impl Machine {
     pub async fn expect_removal(&mut self, text: &str) -> anyhow::Result<()> {
         let status = self.agent.wait_exit(settle::deadline()).await?;
         let log = self.agent.log()?;
-        ensure!(status.code() == Some(REMOVED) && log.contains(text), "{status}:\n{log}");
+        ensure!(
+            status.code() == Some(REMOVED) && log.contains(text),
+            "{status}:\n{log}"
+        );
         self.expect(&["run", &self.disk], REMOVED, text).map(drop)
     }
 }

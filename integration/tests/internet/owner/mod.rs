@@ -35,7 +35,9 @@ fn plan() -> Plan {
 
 /// Stores the objects with two copies, which puts one on `machine` while there is only one other vendor.
 async fn store(cluster: &Cluster, machine: &Machine) -> anyhow::Result<Value> {
-    cluster.admin(0).run(&["class", "set", "STANDARD", "--copies", "2", "--max-price", PRICE])?;
+    cluster
+        .admin(0)
+        .run(&["class", "set", "STANDARD", "--copies", "2", "--max-price", PRICE])?;
     let s3 = cluster.s3(0);
     s3.create_bucket(BUCKET).await?;
     for key in KEYS {
@@ -73,7 +75,11 @@ fn has_problem(status: &Value, code: &str) -> bool {
 
 /// Runs `leave` to its end.
 async fn leave(cluster: &Cluster, machine: &mut Machine) -> anyhow::Result<()> {
-    machine.expect(&["leave", &machine.disk], 0, "You can switch this machine off and delete")?;
+    machine.expect(
+        &["leave", &machine.disk],
+        0,
+        "You can switch this machine off and delete",
+    )?;
     machine.expect_removal("has left the cluster").await?;
     cluster.admin(0).wait_until_healthy(settle::deadline()).await?;
     read(cluster).await
@@ -90,7 +96,16 @@ async fn an_owner_joins_resumes_and_leaves() -> anyhow::Result<()> {
 
     let token_file = machine.file("token");
     std::fs::write(&token_file, &token)?;
-    let flags = ["--listen", &listen, "--price", PRICE, "--capacity", "2GiB", "--monthly-traffic", "1TB"];
+    let flags = [
+        "--listen",
+        &listen,
+        "--price",
+        PRICE,
+        "--capacity",
+        "2GiB",
+        "--monthly-traffic",
+        "1TB",
+    ];
     let printed = machine.join(&token_file.to_string_lossy(), &flags).await?;
     ensure!(printed.contains(&format!("reachable at {listen}")), "{printed}");
     let status = store(&cluster, &machine).await?;
@@ -99,13 +114,20 @@ async fn an_owner_joins_resumes_and_leaves() -> anyhow::Result<()> {
     machine.expect(&["status", &machine.disk], 0, "931 GiB per month")?;
     machine.expect(&["run", &machine.disk], 1, "already running")?;
     let other_disk = machine.file("other").display().to_string();
-    machine.expect(&["join", &token, &other_disk, "--listen", &listen], 1, "already used")?;
+    machine.expect(
+        &["join", &token, &other_disk, "--listen", &listen],
+        1,
+        "already used",
+    )?;
 
     join_unreachable_and_get_revoked(&cluster, name).await?;
 
     machine.agent.kill()?;
     let status = machine.status()?;
-    ensure!(status["current"] == true && has_problem(&status, "agent_stopped"), "{status:#}");
+    ensure!(
+        status["current"] == true && has_problem(&status, "agent_stopped"),
+        "{status:#}"
+    );
     let printed = machine.join(&token, &[]).await?;
     ensure!(printed.contains(&format!("reachable at {listen}")), "{printed}");
     let is_remembered = |status: &Value| {
@@ -118,16 +140,23 @@ async fn an_owner_joins_resumes_and_leaves() -> anyhow::Result<()> {
     leave_with_obstacles(&mut cluster, &mut machine, name).await?;
     leave(&cluster, &mut machine).await?;
     let status = machine.status()?;
-    ensure!(status["state"] == "left" && status["problems"] == json!([]), "{status:#}");
+    ensure!(
+        status["state"] == "left" && status["problems"] == json!([]),
+        "{status:#}"
+    );
     let accounts = cluster.admin(0).run(&["--json", "settlement"])?;
     let accounts: Vec<Value> = serde_json::from_str(&accounts)?;
     let own = accounts.iter().filter(|account| account["name"] == name);
     let owed: u64 = own.filter_map(|account| account["amount_micro"].as_u64()).sum();
-    ensure!(owed > 0 && status["earnings"]["total_micro"] == owed, "{accounts:?}\n{status:#}");
+    ensure!(
+        owed > 0 && status["earnings"]["total_micro"] == owed,
+        "{accounts:?}\n{status:#}"
+    );
 
     let unused_token = cluster.admin(0).invite_vendor()?;
     cluster.kill_all()?;
-    let mut late = machine.spawn(machine.command(&["join", &unused_token, &other_disk, "--listen", &listen])?)?;
+    let mut late =
+        machine.spawn(machine.command(&["join", &unused_token, &other_disk, "--listen", &listen])?)?;
     let printed = machine.expect(&["status", &machine.disk], 1, "These figures are from")?;
     ensure!(printed.contains(&format!("{name}: left")), "{printed}");
     Machine::wait_for(&late, "cannot reach the cluster's metadata service").await?;
@@ -141,23 +170,57 @@ fn fail_to_join(cluster: &Cluster, machine: &Machine, listen: &str) -> anyhow::R
     let invited = admin.output(&["invite", "vendor"])?;
     let token = String::from_utf8(invited.stdout)?.trim().to_owned();
     let advice = String::from_utf8(invited.stderr)?;
-    ensure!(advice.contains(&format!("ullage vendor join {token} DIRECTORY")), "{advice}");
+    ensure!(
+        advice.contains(&format!("ullage vendor join {token} DIRECTORY")),
+        "{advice}"
+    );
 
     let join = |token: &str, directory: &str, flags: &[&str], status, text| {
         let arguments = [&["join", token, directory, "--listen", listen], flags].concat();
         machine.expect(&arguments, status, text)
     };
-    let (photo, scratch) = (machine.file("photo"), machine.file("scratch").display().to_string());
+    let (photo, scratch) = (
+        machine.file("photo"),
+        machine.file("scratch").display().to_string(),
+    );
     std::fs::write(&photo, "mine")?;
-    join(&token, &machine.file("").to_string_lossy(), &[], 2, "is not empty")?;
-    join(&token, &photo.join("below").to_string_lossy(), &[], 2, "cannot use")?;
+    join(
+        &token,
+        &machine.file("").to_string_lossy(),
+        &[],
+        2,
+        "is not empty",
+    )?;
+    join(
+        &token,
+        &photo.join("below").to_string_lossy(),
+        &[],
+        2,
+        "cannot use",
+    )?;
     join(&token[..token.len() - 2], &scratch, &[], 2, "not a join token")?;
     join(&token, &scratch, &["--capacity", "1KB"], 2, "capacity")?;
-    join(&token, &scratch, &["--name", "vendor-1"], 1, "the name vendor-1 is taken")?;
+    join(
+        &token,
+        &scratch,
+        &["--name", "vendor-1"],
+        1,
+        "the name vendor-1 is taken",
+    )?;
     let expired = admin.run(&["invite", "vendor", "--life", "1ms"])?;
     // Under a name that is taken, the attempt cannot succeed while cluster time has not passed the expiry.
-    let attempt = || join(expired.trim(), &scratch, &["--name", "vendor-1"], 1, "has expired");
-    (0..100).find_map(|_| attempt().ok()).context("the token did not expire")?;
+    let attempt = || {
+        join(
+            expired.trim(),
+            &scratch,
+            &["--name", "vendor-1"],
+            1,
+            "has expired",
+        )
+    };
+    (0..100)
+        .find_map(|_| attempt().ok())
+        .context("the token did not expire")?;
     machine.expect(&["status", &machine.disk], 2, "is not a vendor's directory")?;
     Ok(token)
 }
@@ -169,22 +232,43 @@ async fn join_unreachable_and_get_revoked(cluster: &Cluster, taken_name: &str) -
     std::fs::write(machine.file("token"), cluster.admin(0).run(&invitation)?)?;
     let [listen, closed] = [9342, 9343].map(|port| machine.host.at(port).to_string());
     let mut command = machine.host.command("sh".as_ref());
-    command.args(["-c", r#"exec "$@" < "$0""#]).arg(machine.file("token")).arg(binary()?);
-    command.args(["vendor", "join", "-", &machine.disk, "--listen", &listen, "--advertise", &closed]);
+    command
+        .args(["-c", r#"exec "$@" < "$0""#])
+        .arg(machine.file("token"))
+        .arg(binary()?);
+    command.args([
+        "vendor",
+        "join",
+        "-",
+        &machine.disk,
+        "--listen",
+        &listen,
+        "--advertise",
+        &closed,
+    ]);
     let printed = machine.start_with(command).await?;
     let reason = format!("outbound-only, because no gateway can connect to {closed}");
-    ensure!(printed.contains(&reason) && printed.contains("`vendor_listen`"), "{printed}");
+    ensure!(
+        printed.contains(&reason) && printed.contains("`vendor_listen`"),
+        "{printed}"
+    );
     let status = machine.status()?;
     let name = status["name"].as_str().context("no name")?;
     ensure!(name.starts_with(&format!("{taken_name}-")), "{status:#}");
     ensure!(has_problem(&status, "no_gateway_port"), "{status:#}");
     ensure!(status["probation_audits_left"].as_u64() > Some(0), "{status:#}");
     cluster.admin(0).run(&["vendor", "revoke", name])?;
-    machine.expect_removal("was revoked by the cluster's operator").await
+    machine
+        .expect_removal("was revoked by the cluster's operator")
+        .await
 }
 
 /// Ends with the departure under way, and nothing in its way.
-async fn leave_with_obstacles(cluster: &mut Cluster, machine: &mut Machine, name: &str) -> anyhow::Result<()> {
+async fn leave_with_obstacles(
+    cluster: &mut Cluster,
+    machine: &mut Machine,
+    name: &str,
+) -> anyhow::Result<()> {
     let admin = cluster.admin(0);
     let disk = machine.disk.clone();
     let cancel = ["leave", &disk, "--cancel"];
@@ -193,7 +277,10 @@ async fn leave_with_obstacles(cluster: &mut Cluster, machine: &mut Machine, name
     Machine::wait_for(&leaving, "no other vendor can take the copies").await?;
     let status = admin.status()?;
     let finding = status.finding("vendor_leaving");
-    ensure!(finding.is_some_and(|it| it.cause.contains("cannot do without it")), "{status:?}");
+    ensure!(
+        finding.is_some_and(|it| it.cause.contains("cannot do without it")),
+        "{status:?}"
+    );
     machine.expect(&cancel, 0, "stays in the cluster")?;
     Machine::wait_for(&leaving, "leaving was cancelled").await?;
     leaving.kill()?;
@@ -206,7 +293,10 @@ async fn leave_with_obstacles(cluster: &mut Cluster, machine: &mut Machine, name
     admin.run(&["vendor", "drain", name])?;
     machine.expect(&cancel, 1, "Only the operator can stop that")?;
     let status = machine.status()?;
-    ensure!(status["draining"] == true && status["leaving"] == false, "{status:#}");
+    ensure!(
+        status["draining"] == true && status["leaving"] == false,
+        "{status:#}"
+    );
 
     machine.agent.kill()?;
     admin.run(&["vendor", "cancel", name])?;
@@ -242,7 +332,10 @@ async fn an_owner_behind_nat_needs_no_settings() -> anyhow::Result<()> {
         home.join(&tokens[1], &[]),
     )?;
     let public = router.nat()?.public_address();
-    ensure!(printed.contains(&format!("reachable at {public}:9320")), "{printed}");
+    ensure!(
+        printed.contains(&format!("reachable at {public}:9320")),
+        "{printed}"
+    );
     let moved = cluster.unused_address()?;
     router.nat()?.change_public_address(moved)?;
     router.nat()?.forward_port(router.at(9320))?;
@@ -258,12 +351,19 @@ async fn an_owner_behind_nat_needs_no_settings() -> anyhow::Result<()> {
 
     // The replacement shares its host with an agent that has both default ports.
     let mut neighbour = Machine::new(cluster.agents[0].host.clone())?;
-    let printed = neighbour.join(&admin.invite_vendor()?, &["--zone", "next-door"]).await?;
-    ensure!(printed.contains(&format!("reachable at {}", neighbour.host.at(9322))), "{printed}");
+    let printed = neighbour
+        .join(&admin.invite_vendor()?, &["--zone", "next-door"])
+        .await?;
+    ensure!(
+        printed.contains(&format!("reachable at {}", neighbour.host.at(9322))),
+        "{printed}"
+    );
     leave(&cluster, &mut home).await?;
 
     Machine::wait_for(&forwarded.agent, &format!("reachable at {moved}:9320")).await?;
-    forwarded.wait_for_status(|status| status["problems"] == json!([])).await?;
+    forwarded
+        .wait_for_status(|status| status["problems"] == json!([]))
+        .await?;
     forwarded.agent.stop().await
 }
 
@@ -279,7 +379,10 @@ async fn a_revoked_vendor_agent_stops_with_its_own_exit_status() -> anyhow::Resu
         let status = agent.daemon.wait_exit(settle::deadline()).await?;
         let log = agent.daemon.log_tail();
         let last = log.lines().last().unwrap_or_default();
-        ensure!(status.code() == Some(77) && last.contains("removed from the cluster"), "{status}:\n{log}");
+        ensure!(
+            status.code() == Some(77) && last.contains("removed from the cluster"),
+            "{status}:\n{log}"
+        );
     }
     Ok(())
 }

@@ -15,7 +15,9 @@ const OBJECT_BYTES: u64 = 2 << 20;
 
 fn sent_by_vendors(cluster: &Cluster) -> anyhow::Result<Vec<u64>> {
     let agents = cluster.agents.iter();
-    agents.map(|agent| Ok(agent.host.line_bytes()?.from_vendor)).collect()
+    agents
+        .map(|agent| Ok(agent.host.line_bytes()?.from_vendor))
+        .collect()
 }
 
 #[tokio::test]

@@ -84,7 +84,10 @@ impl Store {
     }
 
     fn is_rejected(&self, command: &str, text: &str) -> anyhow::Result<()> {
-        let error = self.run(command).err().with_context(|| format!("{command} succeeded"))?;
+        let error = self
+            .run(command)
+            .err()
+            .with_context(|| format!("{command} succeeded"))?;
         ensure!(error.to_string().contains(text), "{error}");
         Ok(())
     }
@@ -111,7 +114,11 @@ impl Store {
     async fn put_is_rejected(&self, text: &str) -> anyhow::Result<()> {
         let body = Body::Content(Content::new(self.seed, "rejected", 100_000));
         settle::until(TIMEOUT, async || {
-            let response = self.s3.send(&Request::object("PUT", BUCKET, "rejected"), body).await?.expect(507)?;
+            let response = self
+                .s3
+                .send(&Request::object("PUT", BUCKET, "rejected"), body)
+                .await?
+                .expect(507)?;
             let error = response.text();
             ensure!(error.contains(text), "{error}");
             Ok(())
@@ -135,10 +142,15 @@ impl Store {
             let mut holders = BTreeSet::new();
             let chunks = self.admin.fat_show(BUCKET, key)?.chunks;
             for copy in chunks.iter().flat_map(|chunk| &chunk.copies) {
-                let agent = self.cluster.agent_named(names.get(&copy.vendor).context("unknown vendor")?)?;
+                let agent = self
+                    .cluster
+                    .agent_named(names.get(&copy.vendor).context("unknown vendor")?)?;
                 holders.extend((copy.state == "good").then_some(agent));
             }
-            ensure!(allowed.iter().any(|set| holders.iter().eq(*set)), "{key} is stored at {holders:?}");
+            ensure!(
+                allowed.iter().any(|set| holders.iter().eq(*set)),
+                "{key} is stored at {holders:?}"
+            );
             Ok(())
         })
         .await
@@ -149,7 +161,9 @@ impl Store {
         settle::until(TIMEOUT, async || {
             let findings = self.admin.findings()?;
             for code in codes {
-                let found = findings.iter().any(|it| it.code == *code && it.cause.contains(text));
+                let found = findings
+                    .iter()
+                    .any(|it| it.code == *code && it.cause.contains(text));
                 ensure!(found, "no {code} with {text:?}: {findings:?}");
             }
             Ok(())
@@ -159,7 +173,11 @@ impl Store {
 
     /// Sends a heartbeat in place of a stopped agent, and returns the other agents whose addresses it learns.
     async fn directory(&self, agent: usize, traffic: TrafficReport) -> anyhow::Result<Vec<usize>> {
-        let vendor = VendorId(self.vendor(agent)?["vendor"].as_u64().context("no vendor number")?);
+        let vendor = VendorId(
+            self.vendor(agent)?["vendor"]
+                .as_u64()
+                .context("no vendor number")?,
+        );
         let authority = Authority::derive(&ClusterSecret::read(&self.cluster.cluster_secret())?)?;
         let credentials = Credentials::issued_by(&authority, Identity::Vendor(vendor), SystemTime::now())?;
         let client = Client::new(Arc::new(TokioNetwork), credentials, ClientLimits::default());
@@ -172,7 +190,8 @@ impl Store {
             traffic,
             ..Heartbeat::new(vendor, Vec::new())
         };
-        let call = client.call::<_, HeartbeatReply, MetadError>(&metad, routes::HEARTBEAT, &heartbeat, TIMEOUT);
+        let call =
+            client.call::<_, HeartbeatReply, MetadError>(&metad, routes::HEARTBEAT, &heartbeat, TIMEOUT);
         let known = call.await?.directory.context("no directory")?.vendors;
         let is_known = |other: &usize| {
             let address = self.cluster.agents[*other].address.to_string();
@@ -188,7 +207,9 @@ async fn a_class_limits_copies_per_owner() -> anyhow::Result<()> {
     store.put("earlier").await?;
     store.run("class update STANDARD --max-copies-per-owner 1")?;
     store.put_is_rejected("1 copy per owner").await?;
-    store.wait_for_findings(&["class_unwritable", "repair_blocked"], "1 copy per owner").await?;
+    store
+        .wait_for_findings(&["class_unwritable", "repair_blocked"], "1 copy per owner")
+        .await?;
 
     // The copy moves between owners, so its sender learns the address from the send order.
     store.invite("--owner bob").await?;
@@ -219,14 +240,21 @@ async fn a_class_limits_copies_per_owner() -> anyhow::Result<()> {
 
     // The console and older clients replace the rule without this field.
     let rule = br#"{"copies": 2, "zones": 0, "device_class": null, "max_price": null, "pieces": 1, "chunk_bytes": "2MiB"}"#;
-    let api = S3::new(store.cluster.admin_address(0), store.cluster.credentials().clone());
+    let api = S3::new(
+        store.cluster.admin_address(0),
+        store.cluster.credentials().clone(),
+    );
     let digest = hex::encode(Sha256::digest(rule));
     let request = Request {
         payload_hash: &digest,
         ..Request::object("PUT", "v1", "classes/STANDARD")
     };
-    let class: Value = serde_json::from_slice(&api.send(&request, Body::Bytes(rule)).await?.expect(200)?.body)?;
-    ensure!(class["max_copies_per_owner"] == 1 && class["chunk_bytes"] == 2 << 20, "{class}");
+    let class: Value =
+        serde_json::from_slice(&api.send(&request, Body::Bytes(rule)).await?.expect(200)?.body)?;
+    ensure!(
+        class["max_copies_per_owner"] == 1 && class["chunk_bytes"] == 2 << 20,
+        "{class}"
+    );
     Ok(())
 }
 
@@ -242,7 +270,10 @@ fn changes_of_the_limit(store: &Store) -> anyhow::Result<()> {
     ] {
         store.run(command)?;
         let classes = store.json("class list")?;
-        ensure!(classes[0]["max_copies_per_owner"] == limit, "after {command}: {classes}");
+        ensure!(
+            classes[0]["max_copies_per_owner"] == limit,
+            "after {command}: {classes}"
+        );
     }
     Ok(())
 }
@@ -254,11 +285,15 @@ async fn vendors_on_probation_hold_one_copy_until_they_have_passed_their_audits(
     store.put("object").await?;
     store.invite("--probation").await?;
     store.prints("vendor list", "0/100")?;
-    store.wait_for_findings(&["probation_stalled"], "vendor-3").await?;
+    store
+        .wait_for_findings(&["probation_stalled"], "vendor-3")
+        .await?;
 
     store.run("class set STANDARD --copies 3 --least 3")?;
     store.put_is_rejected("on probation").await?;
-    store.wait_for_findings(&["class_unwritable", "repair_blocked"], "on probation").await?;
+    store
+        .wait_for_findings(&["class_unwritable", "repair_blocked"], "on probation")
+        .await?;
     store.wait_for_holders("object", &[&[0, 1]]).await?;
 
     let metad = &mut store.cluster.metads[0];
@@ -269,7 +304,10 @@ async fn vendors_on_probation_hold_one_copy_until_they_have_passed_their_audits(
     settle::until(TIMEOUT, async || {
         let (first, second) = (store.vendor(1)?, store.vendor(2)?);
         let has_progressed = second["probation"]["passed"].as_u64() > Some(0);
-        ensure!(first["probation"].is_null() && has_progressed, "{first}, {second}");
+        ensure!(
+            first["probation"].is_null() && has_progressed,
+            "{first}, {second}"
+        );
         Ok(())
     })
     .await?;
@@ -299,7 +337,10 @@ async fn a_vendor_learns_only_the_addresses_that_it_may_forward_to() -> anyhow::
         (4, TrafficReport::default(), &[]),
     ] {
         let known = store.directory(agent, traffic).await?;
-        ensure!(known == expected, "agent {agent} learns the addresses of {known:?}");
+        ensure!(
+            known == expected,
+            "agent {agent} learns the addresses of {known:?}"
+        );
     }
     Ok(())
 }
