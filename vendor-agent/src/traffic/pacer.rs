@@ -111,10 +111,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn transfers_share_the_rate_equally_and_never_pause_for_long() {
         let pacer = Pacer::new(RATE).unwrap();
+        let began = Instant::now();
         for (seconds, pause) in join_all((0..20).map(|_| transfer(&pacer, 100_000, false))).await {
-            assert!((19.0..20.1).contains(&seconds), "{seconds}");
+            // The first transfer has the initial burst to itself, and so ends four rounds early.
+            assert!((18.0..20.1).contains(&seconds), "{seconds}");
             assert!(pause < Duration::from_millis(500), "{pause:?}");
         }
+        assert!(began.elapsed() >= Duration::from_millis(19_900));
     }
 
     #[tokio::test(start_paused = true)]
