@@ -161,7 +161,7 @@ fn earnings_are_the_vendors_own_accounts_in_bounded_pages() {
     let mut scene = scene(3);
     settle(&mut scene.world, DAY);
     let mut request = registration("paid", "", vec![device(0, HDD, 1 << 30)]);
-    request.characteristics.price = 1_000_000_000;
+    request.characteristics.price = 1_000_000_000_000_000;
     let Reply::Vendor(vendor) = scene.world.decide(&Command::RegisterVendor(request)) else {
         panic!("not registered");
     };

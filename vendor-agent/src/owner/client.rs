@@ -65,7 +65,6 @@ impl OwnerClient {
     ///
     /// # Errors
     /// When the metadata service refuses or does not respond.
-    #[must_use]
     pub fn status(&self) -> BoxFuture<'_, Result<OwnStatus, MetadError>> {
         Box::pin(self.call(routes::OWN_STATUS, &Done))
     }
@@ -74,7 +73,6 @@ impl OwnerClient {
     ///
     /// # Errors
     /// When the metadata service refuses or does not respond.
-    #[must_use]
     pub fn set_leaving(&self, leave: bool) -> BoxFuture<'_, Result<OwnStatus, MetadError>> {
         Box::pin(async move { self.call(routes::DEPARTURE, &DepartureRequest { leave }).await })
     }
@@ -83,7 +81,6 @@ impl OwnerClient {
     ///
     /// # Errors
     /// When the metadata service refuses or does not respond.
-    #[must_use]
     pub fn earnings(&self) -> BoxFuture<'_, Result<Vec<(WallTime, u64)>, MetadError>> {
         Box::pin(async move {
             let (mut accounts, mut next) = (Vec::new(), Some(WallTime(0)));

@@ -41,7 +41,6 @@ impl AddressProbe {
     ///
     /// # Errors
     /// When the agent could not use the address: it needs the port for both TCP and UDP.
-    #[must_use]
     pub fn bind(listen: String, environment: RunEnvironment) -> BoxFuture<'static, Result<Self, AgentError>> {
         let (network, id) = (environment.network, number((environment.random)()));
         Box::pin(async move {
@@ -70,7 +69,6 @@ impl AddressProbe {
     ///
     /// # Errors
     /// When the metadata service refuses or does not respond.
-    #[must_use]
     pub fn run(
         self,
         client: &OwnerClient,
