@@ -152,10 +152,11 @@ async fn slow_uploads_leave_memory_for_new_ones() {
     };
     let harness = start_with(&[SLOW; 2], (2, 2), setup, |_| {}).await;
     let later = async {
-        sleep(Duration::from_secs(40)).await;
+        // The first eight chunks took their memory before any was queued. Each takes 17 s.
+        sleep(Duration::from_secs(145)).await;
         put(&harness, "later", 3, CHUNK).await
     };
-    tokio::join!(put(&harness, "first", 2, 7 * CHUNK), later);
+    tokio::join!(put(&harness, "first", 2, 8 * CHUNK), later);
 }
 
 #[tokio::test(start_paused = true)]

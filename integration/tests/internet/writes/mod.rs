@@ -40,8 +40,7 @@ async fn put(cluster: &Cluster, clients: u64, bytes: u64) -> anyhow::Result<()> 
     let s3 = &cluster.s3(0);
     let put = |client: u64| async move {
         let key = client.to_string();
-        s3.put(BUCKET, &key, Body::Content(Content::new(1, &key, bytes)))
-            .await
+        s3.put(BUCKET, &key, Body::Content(Content::new(1, &key, bytes))).await
     };
     futures::future::try_join_all((0..clients).map(put)).await?;
     Ok(())
@@ -56,10 +55,7 @@ async fn gateway_metric(cluster: &Cluster, name: &str) -> anyhow::Result<f64> {
 async fn check_sent_once(cluster: &Cluster) -> anyhow::Result<()> {
     let sent = gateway_metric(cluster, "uplink_bytes_total").await?;
     let stored = gateway_metric(cluster, "sent_bytes_total").await?;
-    ensure!(
-        (sent - stored).abs() < 1.0,
-        "{sent} bytes were sent for copies of {stored} bytes"
-    );
+    ensure!((sent - stored).abs() < 1.0, "{sent} bytes were sent for copies of {stored} bytes");
     ensure!(gateway_metric(cluster, "copies_resent_total").await? < 1.0);
     Ok(())
 }
@@ -87,10 +83,7 @@ async fn a_slow_copy_is_shown_as_missing_and_made_by_repair() -> anyhow::Result<
     ensure!(gateway_metric(&cluster, "copies_resent_total").await? < 1.0);
     settle::until(TIMEOUT, async || {
         let status = admin.status()?;
-        ensure!(
-            status.chunks.is_some_and(|chunks| chunks.degraded == 1),
-            "{status:?}"
-        );
+        ensure!(status.chunks.is_some_and(|chunks| chunks.degraded == 1), "{status:?}");
         ensure!(status.finding("data_under_replicated").is_some(), "{status:?}");
         Ok(())
     })
@@ -98,41 +91,6 @@ async fn a_slow_copy_is_shown_as_missing_and_made_by_repair() -> anyhow::Result<
     admin.run(&["repair", "resume"])?;
     admin.wait_until_well(TIMEOUT).await?;
     settle::until(TIMEOUT, async || admin.compare_local_fats()).await?;
-    cluster
-        .s3(0)
-        .check(BUCKET, "0", Content::new(1, "0", 4 * MIB))
-        .await?;
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "temporary measurement"]
-async fn measure() -> anyhow::Result<()> {
-    let spec = std::env::var("W_LINE")?;
-    let n: Vec<u64> = spec.split(',').map(|it| it.parse().unwrap_or(0)).collect();
-    let line = (n[0] > 0).then(|| Line::mbit(n[0], n[1], n[2]));
-    let cluster = start("measure", [line; 3], n[3] as u32)
-        .await?
-        .context("skipped")?;
-    let began = std::time::Instant::now();
-    put(&cluster, 4, 8 * MIB).await?;
-    println!("MEASURE {spec}: {:?}", began.elapsed());
-    for name in [
-        "uplink_bytes_total",
-        "sent_bytes_total",
-        "chunks_short_total",
-        "copies_resent_total",
-    ] {
-        println!("MEASURE {name} {}", gateway_metric(&cluster, name).await?);
-    }
-    if line.is_none() {
-        cluster.agents[0].pause()?;
-        for _ in 0..3 {
-            let began = std::time::Instant::now();
-            put(&cluster, 4, MIB).await?;
-            println!("MEASURE frozen {:?}", began.elapsed());
-        }
-        cluster.agents[0].resume()?;
-    }
+    cluster.s3(0).check(BUCKET, "0", Content::new(1, "0", 4 * MIB)).await?;
     Ok(())
 }
