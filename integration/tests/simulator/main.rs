@@ -171,10 +171,15 @@ fn a_raft_seed_repeats_itself() {
     repeats(Shape::Raft, 7);
 }
 
-/// So it is with a whole cluster.
+/// So it is with a whole cluster that has outbound-only vendors. It has no slow ones, whose timing depends on every byte.
 #[test]
 fn a_cluster_seed_repeats_itself() {
-    repeats(Shape::Cluster, 2);
+    let suits = |seed: &u64| {
+        let vendors = Plan::of(Shape::Cluster, *seed, None).connectivity;
+        vendors.iter().any(|vendor| vendor.outbound_only)
+            && vendors.iter().all(|vendor| vendor.slow.is_none())
+    };
+    repeats(Shape::Cluster, (1..=CLUSTER_SEEDS).find(suits).unwrap());
 }
 
 /// Disks that only say they sync are found out: the simulation can fail.

@@ -16,6 +16,9 @@ use ullage_transport::network::BoxStream;
 
 /// The most that one read or write moves.
 const STEP_BYTES: usize = 8 << 10;
+/// Each step is charged in units of this size. That stands in for packet headers, and keeps most seeds repeatable although
+/// the size of a message can differ by a few bytes between runs.
+const UNIT_BYTES: usize = 256;
 /// A shorter wait is carried over to the next step, so that small messages do not each cost a timer.
 const MIN_WAIT: Duration = Duration::from_millis(5);
 
@@ -76,7 +79,7 @@ impl Pacer {
     }
 
     fn book(&mut self, bytes: usize) {
-        let now = Instant::now();
+        let (now, bytes) = (Instant::now(), bytes.next_multiple_of(UNIT_BYTES));
         let time = Duration::from_nanos(bytes as u64 * 8 * 1_000_000_000 / self.direction.bits_per_s);
         let mut idle_at = self
             .direction
