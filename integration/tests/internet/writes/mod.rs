@@ -40,7 +40,8 @@ async fn put(cluster: &Cluster, clients: u64, bytes: u64) -> anyhow::Result<()> 
     let s3 = &cluster.s3(0);
     let put = |client: u64| async move {
         let key = client.to_string();
-        s3.put(BUCKET, &key, Body::Content(Content::new(1, &key, bytes))).await
+        s3.put(BUCKET, &key, Body::Content(Content::new(1, &key, bytes)))
+            .await
     };
     futures::future::try_join_all((0..clients).map(put)).await?;
     Ok(())
@@ -55,7 +56,10 @@ async fn gateway_metric(cluster: &Cluster, name: &str) -> anyhow::Result<f64> {
 async fn check_sent_once(cluster: &Cluster) -> anyhow::Result<()> {
     let sent = gateway_metric(cluster, "uplink_bytes_total").await?;
     let stored = gateway_metric(cluster, "sent_bytes_total").await?;
-    ensure!((sent - stored).abs() < 1.0, "{sent} bytes were sent for copies of {stored} bytes");
+    ensure!(
+        (sent - stored).abs() < 1.0,
+        "{sent} bytes were sent for copies of {stored} bytes"
+    );
     ensure!(gateway_metric(cluster, "copies_resent_total").await? < 1.0);
     Ok(())
 }
@@ -83,7 +87,10 @@ async fn a_slow_copy_is_shown_as_missing_and_made_by_repair() -> anyhow::Result<
     ensure!(gateway_metric(&cluster, "copies_resent_total").await? < 1.0);
     settle::until(TIMEOUT, async || {
         let status = admin.status()?;
-        ensure!(status.chunks.is_some_and(|chunks| chunks.degraded == 1), "{status:?}");
+        ensure!(
+            status.chunks.is_some_and(|chunks| chunks.degraded == 1),
+            "{status:?}"
+        );
         ensure!(status.finding("data_under_replicated").is_some(), "{status:?}");
         Ok(())
     })
@@ -91,6 +98,9 @@ async fn a_slow_copy_is_shown_as_missing_and_made_by_repair() -> anyhow::Result<
     admin.run(&["repair", "resume"])?;
     admin.wait_until_well(TIMEOUT).await?;
     settle::until(TIMEOUT, async || admin.compare_local_fats()).await?;
-    cluster.s3(0).check(BUCKET, "0", Content::new(1, "0", 4 * MIB)).await?;
+    cluster
+        .s3(0)
+        .check(BUCKET, "0", Content::new(1, "0", 4 * MIB))
+        .await?;
     Ok(())
 }
