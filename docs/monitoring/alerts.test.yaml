@@ -330,6 +330,43 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageVendorDead", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 35m, exp_samples: []}
+  # A vendor within its `--lost-after` time raises no alert until that time has passed.
+  - interval: 1m
+    input_series:
+      - {series: 'ullage_metad_vendor_state{vendor="v1",state="dead",instance="a"}', values: '1x119 0x10'}
+      - {series: 'ullage_metad_vendor_expected_back{vendor="v1",instance="a"}', values: '1x89 0x40'}
+      - {series: 'ullage_health_finding{code="vendor_offline",severity="warning",instance="a"}', values: '1x89 0x40'}
+      - {series: 'ullage_health_finding{code="data_under_replicated",severity="warning",instance="a"}', values: '1x119 0x10'}
+      - {series: 'ullage_metad_chunks{copies="degraded",instance="a"}', values: '7x119 0x10'}
+      - {series: 'ullage_metad_chunks{copies="degraded",instance="b"}', values: '7x119 0x10'}
+      - {series: 'ullage_metad_postponed_chunks{instance="a"}', values: '7x89 0x40'}
+      - {series: 'ullage_metad_postponed_chunks{instance="b"}', values: '0x130'}
+      - {series: 'ullage_metad_oldest_short_chunk_seconds{instance="a"}', values: '0+60x119 0x10'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 85m, exp_samples: []}
+      - expr: *firing
+        eval_time: 115m
+        exp_samples:
+          - {labels: '{alertname="UllageVendorDead", severity="warning"}', value: 1}
+          - {labels: '{alertname="UllageHealthFinding", severity="warning"}', value: 1}
+          - {labels: '{alertname="UllageRepairStalled", severity="warning"}', value: 1}
+      - {expr: *firing, eval_time: 125m, exp_samples: []}
+  # Such a vendor hides neither another offline vendor nor other chunks that lack copies.
+  - interval: 1m
+    input_series:
+      - {series: 'ullage_metad_vendor_expected_back{vendor="v1",instance="a"}', values: '1x40'}
+      - {series: 'ullage_metad_vendor_expected_back{vendor="v1",instance="b"}', values: '1x40'}
+      - {series: 'ullage_health_finding{code="vendor_offline",severity="warning",instance="a"}', values: '2x29 1x10'}
+      - {series: 'ullage_health_finding{code="data_under_replicated",severity="warning",instance="a"}', values: '1x40'}
+      - {series: 'ullage_metad_chunks{copies="degraded",instance="a"}', values: '8x29 7x10'}
+      - {series: 'ullage_metad_postponed_chunks{instance="a"}', values: '7x40'}
+    promql_expr_test:
+      - expr: 'count by (alertname, code) (ALERTS{alertstate="firing"})'
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="UllageHealthFinding", code="vendor_offline"}', value: 1}
+          - {labels: '{alertname="UllageHealthFinding", code="data_under_replicated"}', value: 1}
+      - {expr: *firing, eval_time: 35m, exp_samples: []}
   # A device that is gone.
   - interval: 1m
     input_series:

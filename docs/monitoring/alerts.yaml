@@ -41,6 +41,14 @@ groups:
           )
   - name: ullage-health
     rules:
+      # Present while every chunk that lacks a copy waits for a vendor within its `--lost-after` time.
+      - record: ullage:repair_postponed
+        expr: |
+          (max by (cluster, namespace) (ullage_metad_postponed_chunks) > 0)
+          >=
+          sum by (cluster, namespace) (
+            max by (cluster, namespace, copies) (ullage_metad_chunks{copies=~"degraded|last|lost"})
+          )
       # Every code that has no alert of its own, including the codes of later releases.
       - alert: UllageHealthFinding
         expr: |
@@ -60,6 +68,18 @@ groups:
             severity="warning",
             code!~"vendor_lost|vendor_distrusted|device_failed|device_damaged|space_low|metadata_node_offline|backup_old|delivery_failing"
           }) > 0
+          unless
+          (
+            max by (cluster, namespace, code) (ullage_health_finding{code="vendor_offline"})
+            <= on (cluster, namespace) group_left ()
+            sum by (cluster, namespace) (max by (cluster, namespace, vendor) (ullage_metad_vendor_expected_back))
+          )
+          unless
+          (
+            max by (cluster, namespace, code) (ullage_health_finding{code="data_under_replicated"})
+            and on (cluster, namespace)
+            ullage:repair_postponed
+          )
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -93,6 +113,8 @@ groups:
       - alert: UllageRepairStalled
         expr: |
           max by (cluster, namespace) (ullage_metad_oldest_short_chunk_seconds) > 3600
+          unless
+          ullage:repair_postponed
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -382,7 +404,11 @@ groups:
           runbook_url: https://docs.example.org/ullage/runbooks/RoomLow.md
       - alert: UllageVendorDead
         expr: |
-          max by (cluster, namespace, vendor) (ullage_metad_vendor_state{state="dead"}) == 1
+          (
+            max by (cluster, namespace, vendor) (ullage_metad_vendor_state{state="dead"}) == 1
+            unless
+            max by (cluster, namespace, vendor) (ullage_metad_vendor_expected_back) == 1
+          )
           or on (cluster, namespace)
           max by (cluster, namespace) (ullage_health_finding{code="vendor_lost"}) > 0
         for: 10m

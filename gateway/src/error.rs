@@ -57,6 +57,9 @@ pub enum Error {
         /// What the last copies tried said.
         reason: String,
     },
+    /// No copy of some bytes could be read, and a vendor that has one is at its monthly traffic limit.
+    #[error("a chunk of {0} cannot be read until a vendor's monthly traffic limit is reset or raised")]
+    TrafficLimit(BlobId),
     /// A read was ended: it waited too long for memory, or what it read was replaced after its registration had
     /// expired.
     #[error("the read was cut: {0}")]

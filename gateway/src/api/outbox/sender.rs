@@ -51,7 +51,9 @@ impl From<Error> for Failure {
         match error {
             // Its KMS key is disabled, perhaps for good.
             Error::Rejected(Rejection::Encryption(problem)) => Self::Permanent(problem.to_string()),
-            Error::Unreadable { .. } | Error::Cut(_) | Error::Crypt(_) => Self::Entry(error.to_string()),
+            Error::Unreadable { .. } | Error::TrafficLimit(_) | Error::Cut(_) | Error::Crypt(_) => {
+                Self::Entry(error.to_string())
+            }
             error => Self::of(error),
         }
     }

@@ -68,7 +68,8 @@ pub(super) fn run(frame: u64) -> u64 {
 /// Fetches a segment, asking again where it is when no copy answers.
 ///
 /// # Errors
-/// `Unreadable` when no copy could be read and verified; `SessionLost` when the session ended meanwhile.
+/// `Unreadable` when no copy could be read and verified, or `TrafficLimit` if a monthly limit is in the way; `SessionLost`
+/// when the session ended meanwhile.
 pub async fn fetch(
     engine: Arc<Engine>,
     session: Arc<Session>,
@@ -101,6 +102,9 @@ pub async fn fetch(
         relocations += u32::from(buffer.bytes.len() == before);
         if relocations > RELOCATIONS {
             let blob = segment.key.blob();
+            if is_any_at_traffic_limit(&session, &segment.row) {
+                return Err(Error::TrafficLimit(blob));
+            }
             tracing::error!(%blob, chunk = %segment.row.chunk, reason = %failed, "no copy of a chunk can be read");
             return Err(Error::Unreadable { blob, reason: failed });
         }
@@ -113,6 +117,15 @@ pub async fn fetch(
             _ => return Err(Error::UnexpectedAnswer("where bytes are")),
         }
     }
+}
+
+/// Whether a vendor with a readable copy of `chunk` has reported that it refuses reads.
+fn is_any_at_traffic_limit(session: &Session, chunk: &ChunkRow) -> bool {
+    let view = session.view();
+    let readable = chunk.copies.iter().filter(|copy| copy.state.is_readable());
+    readable
+        .filter_map(|copy| view.traffic.get(&copy.vendor))
+        .any(|report| report.state() >= TrafficState::AtLimit)
 }
 
 /// One attempt at a segment, in which each copy is requested at most once.
@@ -251,13 +264,7 @@ impl<'a> Round<'a> {
 
     fn failed(&mut self, copy: &CopyRow, fault: &ReadFault) {
         blame(self.engine, self.session, self.segment, copy, fault);
-        let view = self.session.view();
-        let traffic = view.traffic.get(&copy.vendor);
-        let note = match traffic.is_some_and(|report| report.state() >= TrafficState::AtLimit) {
-            true => " (it is at its monthly traffic limit)",
-            false => "",
-        };
-        self.last_failure = Some(format!("{}: {fault}{note}", copy.vendor));
+        self.last_failure = Some(format!("{}: {fault}", copy.vendor));
     }
 
     /// Ends the requests that have stalled, and decides where the next request waits, if one is needed.

@@ -266,7 +266,7 @@ async fn a_vendor_is_spared_near_its_monthly_limit_and_keeps_a_reserve_for_urgen
         ("data_unreadable", "1 chunk has copies only on"),
     ];
     ensure!(!store.wait_for_findings(&expected).await?.healthy);
-    store.s3.get(BUCKET, "old").await?.expect(500)?;
+    store.s3.get(BUCKET, "old").await?.expect(503)?;
     ensure!(
         store.holders("old")?.iter().eq(&[0, 1]),
         "a refusal was taken for damage"
@@ -318,6 +318,21 @@ async fn repair_waits_for_a_vendor_with_its_own_timeout_unless_one_copy_is_left(
         "{vendor}"
     );
     store.wait_for_holders("object", &[1, 2]).await?;
+    settle::until(TIMEOUT, async || {
+        let page = store.cluster.metads[0].daemon.metrics().await?;
+        for name in [
+            "ullage_metad_vendor_expected_back",
+            "ullage_metad_postponed_chunks",
+        ] {
+            let value = metrics::sum(&page, name, "");
+            ensure!(
+                value.is_some_and(|value| (value - 1.0).abs() < 0.5),
+                "{name} is {value:?}"
+            );
+        }
+        Ok(())
+    })
+    .await?;
 
     // In the morning its copy counts again. Then the next night begins.
     store.cluster.agents[0].restart().await?;

@@ -40,6 +40,15 @@ pub(crate) fn s3_error(error: Error) -> S3Error {
             )
             .because(Refusal::Vendors)
         }
+        Error::TrafficLimit(blob) => {
+            warn!(%blob, "a read needs a vendor that is at its monthly traffic limit");
+            S3Error::new(
+                ErrorCode::ServiceUnavailable,
+                "A server that stores this object has reached its monthly traffic limit, and no other copy is \
+                 available. Try again next month, or ask the operator to have the limit raised.",
+            )
+            .because(Refusal::Vendors)
+        }
         Error::SlowDown(METAD_OVERLOADED) => S3Error::from(ErrorCode::SlowDown).because(Refusal::Metad),
         Error::SlowDown(_) => ErrorCode::SlowDown.into(),
         Error::SlowBody => ErrorCode::RequestTimeout.into(),

@@ -3,18 +3,33 @@
 //! Both hold repair back, and both give way to a chunk that is on its last available copy. Such a repair is *urgent*: it
 //! may use the traffic that vendors keep in reserve, and it never waits for an offline vendor.
 
-use super::Look;
 use super::send::Way;
+use super::{LOOKED_AGAIN, Look};
 use crate::leader::leadership::Leadership;
 use crate::leader::moves::Inner;
 use std::collections::BTreeSet;
+use std::time::Duration;
 use ullage_model::fat::lost_after::{self, Timeouts};
 use ullage_model::fat::moves::{self, Need, Obstacle, Vendors};
 use ullage_model::fat::query;
-use ullage_model::fat::rows::{CopyRow, CopyState, Health, StoredChunk, VendorState};
+use ullage_model::fat::rows::{ChunkCounts, CopyRow, CopyState, Health, StoredChunk, VendorState};
 use ullage_model::ids::VendorId;
 use ullage_model::store::{Read, StoreError};
 use ullage_model::wire::traffic::TrafficState;
+
+/// The pause between two passes grows by one second for this many postponed chunks.
+const POSTPONED_PER_SECOND: u64 = 10_000;
+/// The longest such pause. It bounds the delay of a repair that the chunk counts do not reveal.
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// The pause between two passes over the repair queue. It is longer while the queue holds only postponed chunks, so that
+/// the leader does not read them all night without a break, and rebalancing gets its turn.
+pub(super) fn pause_between_passes(counts: &ChunkCounts, postponed: u64) -> Duration {
+    if counts.last > 0 || counts.misplaced > 0 || counts.degraded > postponed {
+        return LOOKED_AGAIN;
+    }
+    Duration::from_secs(counts.degraded / POSTPONED_PER_SECOND).clamp(LOOKED_AGAIN, PAUSE_MAX)
+}
 
 /// What holds moves back in one turn.
 #[derive(Debug, Default)]
@@ -54,6 +69,11 @@ impl Limits {
             limits.with_reserves = Some(with_reserves);
         }
         Ok(limits)
+    }
+
+    /// Whether any repair can be postponed.
+    pub(super) fn expects_vendors_back(&self) -> bool {
+        !self.expected_back.is_empty()
     }
 }
 
@@ -132,5 +152,28 @@ impl<R: Read> Look<'_, R> {
     fn available_copies(&self, chunk: &StoredChunk) -> usize {
         let states = self.online_copies(chunk);
         states.filter(|state| *state < TrafficState::AtLimit).count()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ChunkCounts, pause_between_passes};
+
+    #[test]
+    fn the_pause_is_long_only_while_every_queued_chunk_is_postponed() {
+        let seconds = |last, degraded, misplaced, postponed| {
+            let counts = ChunkCounts {
+                misplaced,
+                degraded,
+                last,
+                ..ChunkCounts::default()
+            };
+            pause_between_passes(&counts, postponed).as_secs()
+        };
+        assert_eq!(seconds(0, 5, 0, 5), 1);
+        assert_eq!(seconds(0, 1_000_000, 0, 1_000_000), 60);
+        assert_eq!(seconds(1, 999_999, 0, 1_000_000), 1);
+        assert_eq!(seconds(0, 1_000_001, 0, 1_000_000), 1);
+        assert_eq!(seconds(0, 1_000_000, 1, 1_000_000), 1);
     }
 }

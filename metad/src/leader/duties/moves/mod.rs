@@ -10,7 +10,7 @@ mod voluntary;
 use super::{Duty, Next, Turn};
 use crate::error::Error;
 use crate::leader::moves::{IN_FLIGHT_MAX, Inner};
-use limits::Limits;
+use limits::{Limits, pause_between_passes};
 use send::{Sending, Way};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -74,6 +74,30 @@ struct Walk {
     postponed: u64,
     /// When the rate limit first held it up.
     throttled: Option<Duration>,
+    /// The number of chunks on their last copy at the previous step.
+    last_copies: u64,
+    /// `waiting` as it was before that part was opened again, so that no chunk is counted twice.
+    waiting_before_reopening: Option<BTreeMap<String, u64>>,
+}
+
+impl Walk {
+    /// Records that the chunks of `health` have all been visited.
+    fn finish(&mut self, health: Health) {
+        self.after.remove(&health);
+        self.finished.push(health);
+        if let Some(waiting) = self.waiting_before_reopening.take() {
+            self.waiting = waiting;
+        }
+    }
+
+    /// Returns to the chunks on their last copy if their number has grown. The rest of the pass can take hours.
+    fn reopen_last_copies(&mut self, count: u64) {
+        let has_grown = count > std::mem::replace(&mut self.last_copies, count);
+        if has_grown && self.finished.contains(&Health::Last) {
+            self.finished.retain(|health| *health != Health::Last);
+            self.waiting_before_reopening = Some(self.waiting.clone());
+        }
+    }
 }
 
 /// Plans copies and keeps the session and the room that they need.
@@ -277,15 +301,30 @@ impl Moves {
         Ok(planned)
     }
 
-    /// Starts the moves that chunks in the queue need.
-    fn plan_repair(&mut self, look: &Look<'_, impl Read>, inner: &mut Inner) -> Result<Planned, Error> {
-        if self
-            .looked
-            .is_some_and(|looked| look.now.saturating_sub(looked) < LOOKED_AGAIN)
-        {
-            return Ok(Planned::Enough);
+    /// Adapts the walk to changes in the queue. Returns false during the pause between two passes.
+    fn prepare_walk(&mut self, look: &Look<'_, impl Read>, inner: &mut Inner) -> Result<bool, Error> {
+        if !look.limits.expects_vendors_back() {
+            // The pass that would correct these counts may last as long as the repair itself.
+            (inner.postponed, self.walk.postponed) = (0, 0);
+        }
+        let counts = query::chunk_counts(look.rows)?;
+        let pause = pause_between_passes(&counts, inner.postponed);
+        if (self.looked).is_some_and(|looked| look.now.saturating_sub(looked) < pause) {
+            return Ok(false);
         }
         self.looked = None;
+        // While busy chunks are being passed, the walk is a temporary one.
+        if self.back_to.is_none() {
+            self.walk.reopen_last_copies(counts.last);
+        }
+        Ok(true)
+    }
+
+    /// Starts the moves that chunks in the queue need.
+    fn plan_repair(&mut self, look: &Look<'_, impl Read>, inner: &mut Inner) -> Result<Planned, Error> {
+        if !self.prepare_walk(look, inner)? {
+            return Ok(Planned::Enough);
+        }
         // What is lost waits for a copy to come back.
         for health in [Health::Last, Health::Degraded, Health::Misplaced] {
             if inner.len() >= IN_FLIGHT_MAX {
@@ -298,8 +337,7 @@ impl Moves {
             let after = self.walk.after.get(&health).copied();
             let page = query::unhealthy(look.rows, health, after, PAGE)?;
             let Some((last, _)) = page.last().copied() else {
-                self.walk.after.remove(&health);
-                self.walk.finished.push(health);
+                self.walk.finish(health);
                 continue;
             };
             let mut tended = Vec::new();
@@ -428,5 +466,27 @@ impl Moves {
             Some(chunks) => *chunks += 1,
             None => drop(self.walk.waiting.insert(why.to_owned(), 1)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Health, Walk};
+
+    #[test]
+    fn a_new_last_copy_does_not_wait_for_the_end_of_the_pass() {
+        let mut walk = Walk::default();
+        walk.reopen_last_copies(2);
+        walk.waiting.insert("no space".to_owned(), 2);
+        walk.finish(Health::Last);
+        for count in [2, 1] {
+            walk.reopen_last_copies(count);
+            assert_eq!(walk.finished, [Health::Last]);
+        }
+        walk.reopen_last_copies(2);
+        assert!(walk.finished.is_empty());
+        walk.waiting.insert("no space".to_owned(), 3);
+        walk.finish(Health::Last);
+        assert_eq!(walk.waiting["no space"], 2);
     }
 }
