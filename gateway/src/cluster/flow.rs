@@ -243,7 +243,8 @@ pub struct Admission {
 }
 
 impl Admission {
-    /// Changes the priority of a transfer that is still queued.
+    /// Changes the priority of a transfer that is still queued. It goes behind those that already have that priority;
+    /// otherwise the old read-ahead of long reads would keep passing a new read.
     pub fn set_priority(&mut self, priority: u64) {
         let Some(Permit {
             link,
@@ -253,9 +254,13 @@ impl Admission {
         else {
             return;
         };
+        if place.0 == priority {
+            return;
+        }
         let mut state = link.state();
         if let Some(waiter) = state.queue.remove(&*place) {
-            place.0 = priority;
+            state.next_ticket += 1;
+            *place = (priority, state.next_ticket);
             state.queue.insert(*place, waiter);
         }
     }

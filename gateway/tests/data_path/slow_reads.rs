@@ -291,7 +291,7 @@ async fn unequal_lines_are_read_in_proportion_to_their_rates() {
 
 #[tokio::test(start_paused = true)]
 async fn one_client_fills_a_distant_gigabit_link() {
-    assert_uses_the_uplinks(&[line(1000, 100)], 1, 1, 384 * MIB, 0.7).await;
+    assert_uses_the_uplinks(&[line(1000, 100)], 1, 1, 320 * MIB, 0.7).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -366,7 +366,8 @@ async fn a_short_read_passes_the_read_ahead_of_long_ones() {
         scene.get(0, FRAME_BYTES).await.unwrap()
     };
     let (_, took) = tokio::join!(scene.measure(4), short);
-    assert!(took < 6 * SECOND, "{took:?}");
+    // It waits for the bytes in flight and for at most one segment, of about a second, of each other client.
+    assert!(took < 8 * SECOND, "{took:?}");
 }
 
 #[tokio::test(start_paused = true)]
