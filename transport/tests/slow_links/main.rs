@@ -217,17 +217,19 @@ async fn only_connections_to_distant_peers_are_kept_warm() {
 #[tokio::test(start_paused = true)]
 async fn a_wide_link_gets_enough_connections_to_be_filled() {
     let setup = Setup::new(WIDE);
-    // Streams share the link fairly and finish together, so the reader must be several bandwidth-delay products ahead.
-    let downloads = stream::repeat_with(|| setup.download()).buffered(64);
-    let measure = async {
-        sleep(Duration::from_millis(1500)).await;
-        let before = setup.line.delivered.load(SeqCst);
-        sleep(Duration::from_millis(1000)).await;
-        setup.line.delivered.load(SeqCst) - before
+    let download = |count, ahead| {
+        stream::repeat_with(|| setup.download())
+            .take(count)
+            .buffered(ahead)
+            .count()
     };
-    tokio::select! {
-        _ = downloads.count() => unreachable!(),
-        rate = measure => assert!(rate >= WIDE.bytes_per_s as usize / 10 * 7, "{rate} bytes/s"),
-    }
+    // A stream stays on the connection that it began on, so the first downloads only reveal the link.
+    download(32, 8).await;
+    sleep(Duration::from_secs(1)).await;
     assert_eq!(setup.line.connects.load(SeqCst), 8);
+    let began = Instant::now();
+    let bytes = download(128, 64).await * BODY_BYTES;
+    let share = bytes as f64 / began.elapsed().as_secs_f64() / f64::from(WIDE.bytes_per_s);
+    println!("{share:.2} of the link");
+    assert!(share >= 0.7, "{share:.2} of the link");
 }
