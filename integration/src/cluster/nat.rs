@@ -3,7 +3,7 @@
 //! The host's private address is in the same /24 as the rest of the test network, but the router lets only the test process
 //! reach it. The test can therefore poll the host's health and metrics, while no service of the cluster can connect to it.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -78,6 +78,14 @@ impl Nat {
              add rule ip home forwarded iifname \"eth0\" ip daddr {public} tcp dport {port} dnat to {ip}
              add rule ip home through ct status dnat accept\n"
         ))
+    }
+
+    /// Drops all packets to `address`, as the internet does for an address in a remote private network.
+    ///
+    /// # Errors
+    /// If `nft` fails.
+    pub fn block(&self, address: IpAddr) -> anyhow::Result<()> {
+        self.nft(&format!("insert rule ip home through ip daddr {address} drop\n"))
     }
 
     /// Forgets all mappings at once, as a router does when it restarts. Open connections go silent: neither end is notified.

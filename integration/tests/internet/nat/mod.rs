@@ -8,7 +8,7 @@ use ullage_integration::clients::skip;
 use ullage_integration::cluster::{AgentPlan, Cluster, Line, Placement, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
-use ullage_integration::settle;
+use ullage_integration::{metrics, settle};
 
 const BUCKET: &str = "home";
 const OBJECT_BYTES: u64 = 300_000;
@@ -98,7 +98,39 @@ async fn stores_reads_and_repairs_between_vendors_behind_different_routers() -> 
     for key in keys {
         settle::until(settle::deadline(), async || check(&cluster, key).await).await?;
     }
-    Ok(())
+    repairs_to_a_private_address(&mut cluster, &target.name, &source.name).await
+}
+
+async fn relayed_bytes(cluster: &Cluster) -> anyhow::Result<f64> {
+    let page = cluster.gateways[0].daemon.metrics().await?;
+    metrics::sum(&page, "ullage_gateway_relayed_bytes_total", "").context("no bytes were relayed")
+}
+
+/// Replaces the vendor `lost` with one that the gateway can reach but `holder` cannot, like a vendor inside Kubernetes.
+async fn repairs_to_a_private_address(cluster: &mut Cluster, holder: &str, lost: &str) -> anyhow::Result<()> {
+    let relayed_before = relayed_bytes(cluster).await?;
+    let inside = cluster.add_agent(&AgentPlan {
+        devices: 1,
+        ..AgentPlan::default()
+    })?;
+    let router = cluster.agents[cluster.agent_named(holder)?].host.nat()?;
+    router.block(cluster.agents[inside].address.ip())?;
+    cluster.agents[inside].restart().await?;
+    let admin = cluster.admin(0);
+    admin.run(&["vendor", "remove", lost, "--force"])?;
+    settle::until(settle::deadline(), async || {
+        let mut vendors = admin.vendors()?.into_iter();
+        let target = vendors.find(|vendor| vendor.name == cluster.agents[inside].name);
+        let target = target.context("the new vendor is not listed")?.vendor;
+        let copies = admin.fat_show(BUCKET, "a")?.chunks.remove(0).copies;
+        ensure!(copies.iter().any(|copy| copy.vendor == target), "{copies:?}");
+        ensure!(
+            relayed_bytes(cluster).await? > relayed_before,
+            "the copy was not relayed"
+        );
+        Ok(())
+    })
+    .await
 }
 
 /// Waits until the first object is readable, a new one is stored, and nothing is reported as wrong.
