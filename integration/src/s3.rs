@@ -212,6 +212,15 @@ impl S3 {
         }
     }
 
+    /// A client of the admin API at `address`, for requests that `ullage admin` does not make.
+    #[must_use]
+    pub fn of_admin_api(address: SocketAddr, credentials: Credentials) -> Self {
+        Self {
+            signer: Arc::new(Signer::new(credentials.clone(), "us-east-1", "ullage")),
+            ..Self::new(address, credentials)
+        }
+    }
+
     /// The address of the endpoint.
     #[must_use]
     pub fn address(&self) -> SocketAddr {

@@ -240,7 +240,7 @@ async fn a_class_limits_copies_per_owner() -> anyhow::Result<()> {
 
     // The console and older clients replace the rule without this field.
     let rule = br#"{"copies": 2, "zones": 0, "device_class": null, "max_price": null, "pieces": 1, "chunk_bytes": "2MiB"}"#;
-    let api = S3::new(
+    let api = S3::of_admin_api(
         store.cluster.admin_address(0),
         store.cluster.credentials().clone(),
     );
