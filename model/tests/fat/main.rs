@@ -1,5 +1,9 @@
 //! Transitions of the FAT and of sessions, one file per area: what each changes, and what it refuses.
 
+#![allow(
+    clippy::result_large_err,
+    reason = "the size of an error does not matter in tests"
+)]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 #[path = "../support/mod.rs"]

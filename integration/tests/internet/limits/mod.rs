@@ -151,7 +151,7 @@ impl Store {
             let paths = self.admin.paths()?;
             let path = paths
                 .iter()
-                .find(|path| path.vendor.0 == vendor["vendor"].to_string());
+                .find(|path| path.vendor.0.parse::<u64>().ok() == vendor["vendor"].as_u64());
             let reason = path.context("no path")?.discarded.clone().unwrap_or_default();
             ensure!(reason.contains("monthly") == (state != "normal"), "{paths:?}");
             Ok(())
