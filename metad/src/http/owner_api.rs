@@ -17,7 +17,7 @@ use ullage_model::wire::address_check::{AddressCheck, AddressCheckReport, Observ
 use ullage_model::wire::metad::{Done, MetadError};
 use ullage_model::wire::owner::{DepartureRequest, EarningsRequest};
 use ullage_model::wire::routes;
-use ullage_transport::api::{Api, Caller, answer, level_of};
+use ullage_transport::api::{Api, Caller, answer, level_of, message_of};
 use ullage_transport::identity::{Identity, Peer};
 
 /// A request's cost is the time after which the next one may follow in the long run.
@@ -143,14 +143,21 @@ fn earnings(api: Api<State>, limit: Arc<RateLimit>) -> Api<State> {
 fn observed_address(api: Api<State>) -> Api<State> {
     let path = routes::OBSERVED_ADDRESS;
     api.stream(route_of(path), move |state: State, _, request| {
-        let observed = match request.extensions().get::<SocketAddr>() {
-            Some(from) => Ok(ObservedAddress {
-                ip: from.ip().to_canonical().to_string(),
-            }),
-            None => Err(refused("the source address of this connection is unknown")),
-        };
-        state.metrics.answered(path, &observed);
-        std::future::ready(answer(observed, level_of(request.headers()))).boxed()
+        async move {
+            let (head, body) = request.into_parts();
+            if let Err(invalid) = message_of::<Done>(body, route_of(path).body_bytes).await {
+                return *invalid;
+            }
+            let observed = match head.extensions.get::<SocketAddr>() {
+                Some(from) => Ok(ObservedAddress {
+                    ip: from.ip().to_canonical().to_string(),
+                }),
+                None => Err(refused("the source address of this connection is unknown")),
+            };
+            state.metrics.answered(path, &observed);
+            answer(observed, level_of(&head.headers))
+        }
+        .boxed()
     })
 }
 
