@@ -54,7 +54,7 @@ enum Command {
     /// Run a vendor agent: offer this server's room.
     #[command(after_help = FORMS)]
     VendorAgent(service::vendor_agent::Options),
-    /// Offer a disk to somebody else's cluster: join with a token, see the status, leave.
+    /// Offer a disk to another operator's cluster: join with a token, see the status, leave.
     #[command(subcommand)]
     Vendor(vendor::Command),
     /// Write a fresh secret (a key-encryption key, a cluster secret or a join key) to a new file, mode 0600, or make Secrets of

@@ -1,4 +1,4 @@
-//! Which addresses a vendor learns. A vendor's address can be somebody's home, so each vendor gets only those that it needs:
+//! Which addresses a vendor learns. A vendor's address can be a private home, so each vendor gets only those that it needs:
 //! of the vendors that it may forward chunks to in a chain, and of the targets of its current send orders.
 
 use ullage_model::fat::query;

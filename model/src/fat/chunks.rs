@@ -178,7 +178,7 @@ fn counted(rows: &impl Read, class: &ClassRow, chunk: &ChunkRow) -> Result<Vec<V
 
 /// Vendors whose copies of a chunk are not needed, because the others are all that `class` wants; `None` if the chunk
 /// needs another copy first. Of those with too many the first to go are those that are not heard now: they may never come back.
-/// Then `instead_of`, then whoever has least room. The copies that stay are within the class's [`Limits`].
+/// Then `instead_of`, then the vendor with least space. The copies that stay are within the class's [`Limits`].
 ///
 /// # Errors
 /// When the store fails.

@@ -242,7 +242,7 @@ impl Leg {
         }
     }
 
-    /// When it is given up unless it makes progress before; `None` while it is queued.
+    /// When it is aborted unless it makes progress before; `None` while it is queued.
     pub(super) fn due(&self, now: Duration) -> Option<Duration> {
         self.sent_at?;
         let silence_limit = self.silence_limit + self.allowance;
