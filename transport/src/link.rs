@@ -14,6 +14,8 @@ use tokio::time::Instant;
 pub const ALLOWANCE_MAX: Duration = Duration::from_secs(20);
 /// A peer whose lowest round trip is at most this is on the local network.
 const LOCAL_ROUND_TRIP: Duration = Duration::from_millis(5);
+/// A peer that has looked distant in this many pings is distant, and not merely on a busy machine.
+const CONCLUSIVE_PINGS: u32 = 16;
 /// The allowance for queues that are not measured yet, as a multiple of the lowest round trip.
 const QUEUE_FACTOR: u32 = 100;
 /// The limit of that allowance.
@@ -40,6 +42,7 @@ struct State {
     /// The round trip with empty queues; `None` before the first measurement.
     lowest: Option<Duration>,
     current: Duration,
+    pings: u32,
     /// The last attempt to connect timed out before the peer responded at all.
     connect_timed_out: bool,
     wide_at: Option<Instant>,
@@ -80,6 +83,7 @@ impl Link {
         let mut state = self.lock();
         state.lowest = Some(state.lowest.map_or(latest, |lowest| lowest.min(latest)));
         state.current = latest.min(previous.unwrap_or(state.current));
+        state.pings = state.pings.saturating_add(1);
     }
 
     /// Records whether an attempt to connect timed out before the peer responded at all.
@@ -98,6 +102,13 @@ impl Link {
     /// Whether the peer is beyond the local network.
     pub(crate) fn is_distant(&self) -> bool {
         self.lock().is_distant()
+    }
+
+    /// Whether the peer looks distant after so few pings that a busy machine could be the cause. Taking a local peer for
+    /// a distant one would delay noticing that it has frozen.
+    pub(crate) fn needs_more_pings(&self) -> bool {
+        let state = self.lock();
+        state.is_distant() && state.pings < CONCLUSIVE_PINGS
     }
 
     /// Whether the bandwidth-delay product is so large that it takes several sockets to fill the link.
@@ -149,7 +160,7 @@ impl Link {
 
 #[cfg(test)]
 mod tests {
-    use super::{ALLOWANCE_MAX, Duration, Link, WIDE_TTL};
+    use super::{ALLOWANCE_MAX, CONCLUSIVE_PINGS, Duration, Link, WIDE_TTL};
 
     const fn ms(millis: u64) -> Duration {
         Duration::from_millis(millis)
@@ -171,6 +182,20 @@ mod tests {
         assert_eq!(link.connect_timeout(ms(2000)), ms(2000));
         assert_eq!(link.handshake_timeout(ms(2000), ms(1)), ms(2000));
         assert_eq!(link.stream_window(100), 100);
+    }
+
+    #[test]
+    fn a_peer_that_looks_distant_is_pinged_until_that_is_certain() {
+        let (busy, distant) = (link(ms(80)), link(ms(80)));
+        busy.record_pings(None, ms(30));
+        assert!(busy.needs_more_pings());
+        busy.record_pings(Some(ms(30)), ms(1));
+        assert!(!busy.needs_more_pings() && !busy.is_distant());
+        for _ in 0..CONCLUSIVE_PINGS {
+            assert!(distant.needs_more_pings());
+            distant.record_pings(Some(ms(30)), ms(30));
+        }
+        assert!(!distant.needs_more_pings() && distant.is_distant());
     }
 
     #[test]

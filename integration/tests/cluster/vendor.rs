@@ -1,9 +1,10 @@
 //! A vendor dies, is stopped or becomes unreachable in the middle of an upload: the upload succeeds on others,
 //! and when the vendor is back, what it holds of it is closed and erased.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
+use futures::future::try_join_all;
 use ullage_integration::clients::skip;
 use ullage_integration::cluster::{AgentPlan, Cluster, Direction, Placement, Plan};
 use ullage_integration::content::Content;
@@ -158,4 +159,47 @@ async fn an_upload_outlives_a_vendor_that_becomes_unreachable() -> anyhow::Resul
     let s3 = cluster.s3(0);
     s3.create_bucket(BUCKET).await?;
     upload_past(&mut cluster, &s3, seed, Failure::Unreachable).await
+}
+
+/// Prints how long the slowest request took. The goal on an idle machine is 5 s; the bound allows for a busy one.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_frozen_vendor_delays_requests_by_a_few_seconds() -> anyhow::Result<()> {
+    const OBJECTS: usize = 8;
+    const BOUND: Duration = Duration::from_secs(20);
+    let cluster = Cluster::start(Plan {
+        metads: 1,
+        gateways: 1,
+        agents: vec![AgentPlan::default(); 3],
+        copies: 2,
+        ..Plan::default()
+    })
+    .await?;
+    let s3 = cluster.s3(0);
+    s3.create_bucket(BUCKET).await?;
+    let content = |key: &str| Content::new(1, key, MIB);
+    let keys = |prefix: &'static str| (0..OBJECTS).map(move |index| format!("{prefix}-{index}"));
+    let timed_put = async |key: String| {
+        let started = Instant::now();
+        s3.put(BUCKET, &key, Body::Content(content(&key))).await?;
+        anyhow::Ok(started.elapsed())
+    };
+    let timed_get = async |key: String| {
+        let started = Instant::now();
+        s3.check(BUCKET, &key, content(&key)).await?;
+        anyhow::Ok(started.elapsed())
+    };
+    try_join_all(keys("before").map(&timed_put)).await?;
+    try_join_all(keys("before").map(&timed_get)).await?;
+
+    cluster.agents[0].pause()?;
+    let (puts, gets) = tokio::try_join!(
+        try_join_all(keys("after").map(&timed_put)),
+        try_join_all(keys("before").map(&timed_get)),
+    )?;
+    for (method, times) in [("PUT", puts), ("GET", gets)] {
+        let slowest = times.into_iter().max().unwrap_or_default();
+        println!("the slowest {method} took {slowest:.2?}");
+        ensure!(slowest < BOUND, "a {method} took {slowest:?}");
+    }
+    cluster.agents[0].resume()
 }

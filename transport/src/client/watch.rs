@@ -74,9 +74,14 @@ pub(super) async fn drive<T>(
 
 impl Watch {
     async fn verdict(&mut self) -> Verdict {
-        // The first ping measures the link even if no call lasts long enough for one.
-        if self.ping_round().await {
-            return Verdict::Dead;
+        // The first pings measure the link even if no call lasts long enough for one.
+        loop {
+            if self.ping().await {
+                return Verdict::Dead;
+            }
+            if !self.activity.link.needs_more_pings() {
+                break;
+            }
         }
         loop {
             if self.usage.streams() == 0 {
@@ -115,15 +120,20 @@ impl Watch {
         warm_until.min(self.activity.last_seen().max(ended) + self.idle)
     }
 
-    /// Waits until a ping is due, or else sends one and measures its round trip. Returns true if the peer is dead.
+    /// Waits until a ping is due, or else sends one. Returns true if the peer is dead.
     async fn ping_round(&mut self) -> bool {
-        let sent = Instant::now();
         if let Some((last, _)) = self.last_ping
-            && last + self.keep_alive > sent
+            && last + self.keep_alive > Instant::now()
         {
             sleep_until(last + self.keep_alive).await;
             return false;
         }
+        self.ping().await
+    }
+
+    /// Sends a ping and measures its round trip. Returns true if the peer is dead.
+    async fn ping(&mut self) -> bool {
+        let sent = Instant::now();
         let Some(pings) = &mut self.pings else {
             return std::future::pending().await;
         };
