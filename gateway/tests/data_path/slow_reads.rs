@@ -406,3 +406,41 @@ async fn a_read_may_outlast_its_registration_unless_the_object_is_deleted() {
     assert!(read == scene.body);
     assert!(matches!(deleted.next().await, Err(Error::Cut(_))));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_segment_that_fails_after_the_registration_has_expired_is_located_again() {
+    let scene = Scene::new(&[line(10, 50)], 1, 1, FRAME_BYTES * 8).await;
+    let mut stream = scene.open(0, FRAME_BYTES * 8).await;
+    scene.writer.delete("0").await.unwrap();
+    sleep(READ_LIFE.saturating_sub(SECOND)).await;
+    let trickle = Line {
+        bytes_per_s: 50,
+        ..line(0, 50)
+    };
+    scene.set_line(VendorId(1), trickle);
+    let outcome = stream.next().await;
+    assert!(
+        matches!(outcome, Err(Error::Cut(reason)) if reason.contains("replaced or deleted")),
+        "{outcome:?}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_that_waits_for_memory_outlasts_its_registration() {
+    let bytes = SEGMENT_BYTES.0;
+    let scene = Scene::new(&[line(1, 50)], 1, 1, 2 * MIB).await;
+    let mut stream = scene.open(0, 2 * MIB).await;
+    let expires = Instant::now() + READ_LIFE;
+    let mut read = stream.next().await.unwrap().unwrap().to_vec();
+    sleep_until(expires - 4 * SECOND).await;
+    // These reads take the memory of the idle stream, and hold it until they are cancelled.
+    let others = join_all((0..READ_MEMORY / bytes + 100).map(|_| scene.get(0, bytes)));
+    let resumed = async {
+        sleep(2 * SECOND).await;
+        while let Some(piece) = stream.next().await.unwrap() {
+            read.extend_from_slice(&piece);
+        }
+    };
+    let (_cancelled, ()) = tokio::join!(tokio::time::timeout(15 * SECOND, others), resumed);
+    assert!(read == scene.body);
+}

@@ -16,7 +16,7 @@ use crate::data::engine::Engine;
 use crate::data::object_keys::ReadKey;
 use crate::error::Error;
 use crate::limits::{
-    PRESSURE_LOOK, READ_ADMISSION_WAIT, READ_AHEAD_BYTES, READ_AHEAD_CHUNKS, SEGMENT_BYTES,
+    PRESSURE_LOOK, READ_ADMISSION_WAIT, READ_AHEAD_BYTES, READ_AHEAD_CHUNKS, READ_LIFE, SEGMENT_BYTES,
     SEGMENTS_IN_FLIGHT, SENT_COPIED_BYTES,
 };
 use crate::memory::Reservation;
@@ -145,14 +145,13 @@ impl ObjectStream {
 
     async fn next_or_fail(&mut self) -> Result<Bytes, Error> {
         loop {
-            let now = self.engine.context.clock.monotonic();
             if self.reading.session.is_gone() {
                 self.sessions += 1;
                 if self.sessions > SESSIONS_PER_READ {
                     return Err(Error::SessionLost);
                 }
                 self.register_again().await?;
-            } else if self.reading.reader.is_overdue(now) {
+            } else if self.is_overdue() {
                 self.register_again().await?;
             }
             if let Some(piece) = self.piece() {
@@ -168,10 +167,17 @@ impl ObjectStream {
             match std::future::poll_fn(|cx| window.poll_next(cx)).await {
                 Some(Ok(bytes)) => window.set_rest(bytes),
                 Some(Err(Error::SessionLost)) => self.reading.session.lost(),
+                // Its copies may have been deleted since the registration expired, so it is located again.
+                Some(Err(_)) if self.is_overdue() => {}
                 Some(Err(error)) => return Err(error),
                 None => return Err(Error::UnexpectedAnswer("where bytes are")),
             }
         }
+    }
+
+    fn is_overdue(&self) -> bool {
+        let now = self.engine.context.clock.monotonic();
+        self.reading.reader.is_overdue(now)
     }
 
     /// What is handed on of the segment in front: all of it, as long as there is memory. What a client was handed
@@ -273,24 +279,25 @@ impl ObjectStream {
         Ok((own, short))
     }
 
-    /// The memory that the read is admitted with. A read that gave way has been admitted before: it waits for as
-    /// long as reads are waited for. A new read waits longer than usual while slow vendors are what holds the memory.
+    /// The memory that the read is admitted with. A read that gave way has been admitted before: it waits for up to
+    /// [`READ_LIFE`]. A new read waits longer than usual while slow vendors are what holds the memory.
     async fn own_memory(&mut self) -> Result<Arc<Reservation>, Error> {
         if let Some(own) = self.window.own() {
             return Ok(own);
         }
         let needed = SEGMENT_BYTES.0.min(self.end - self.delivered);
         let context = &self.engine.context;
-        let until = context.clock.monotonic() + READ_ADMISSION_WAIT;
+        let began = context.clock.monotonic();
         let own = loop {
             let admitted = self.admitted(needed).await;
-            let now = context.clock.monotonic();
+            let waited = context.clock.monotonic().saturating_sub(began);
             match admitted {
                 Err(Error::SlowDown(_))
-                    if self.registered.is_some() || (now < until && context.flows.has_backlog(Way::Read)) =>
+                    if self.registered.is_some()
+                        || (waited < READ_ADMISSION_WAIT && context.flows.has_backlog(Way::Read)) =>
                 {
-                    if self.reading.reader.is_overdue(now) {
-                        return Err(Error::Cut("it took longer than reads are waited for"));
+                    if waited >= READ_LIFE {
+                        return Err(Error::Cut("it waited too long for the gateway's read memory"));
                     }
                     tokio::time::sleep(PRESSURE_LOOK).await;
                 }
