@@ -31,6 +31,9 @@ use ullage_transport::identity::{Identity, Peer};
 /// Chunks that are relayed at a time, in total and for one sender.
 const RELAYS_MAX: usize = 64;
 const RELAYS_PER_SENDER: usize = 8;
+/// From this many relays on, only senders without a relay are admitted. A few dishonest vendors therefore cannot lock
+/// the others out. Timeouts cannot prevent that, because a vendor can start a new relay whenever one ends.
+const RELAYS_SHARED: usize = 32;
 const HEADER_BYTES_MAX: usize = 64 * 1024;
 /// Bytes of the digest that follows a chunk.
 const DIGEST_BYTES: u64 = 32;
@@ -97,6 +100,7 @@ impl Relay {
         };
         // A task of its own, so that the timeout also ends a relay whose sender does not read the response.
         let (output, mut response) = mpsc::channel(1);
+        let port = Arc::clone(&self.agents.port);
         tokio::spawn(async move {
             let stalled = async { while timeout(STALL_TIMEOUT, progress.notified()).await.is_ok() {} };
             tokio::select! {
@@ -104,6 +108,7 @@ impl Relay {
                 () = output.closed() => {}
                 () = pass_reports(reports, &output) => {}
                 () = stalled => tracing::debug!(sender = %slot.sender, "aborted a relayed chunk that made no progress"),
+                () = port.revocation_of(slot.sender) => tracing::debug!(sender = %slot.sender, "aborted a relayed chunk of a revoked vendor"),
             }
             drop(slot);
         });
@@ -119,12 +124,9 @@ impl Relay {
             Some(true) => return Err(ChunkRefusal::Grant(format!("{sender} is revoked"))),
             None => return Err(link(&format!("the gateway does not know {sender} yet"))),
         }
-        let mut running = self.running();
-        let of_sender = running.get(&sender).copied().unwrap_or(0);
-        if of_sender >= RELAYS_PER_SENDER || running.values().sum::<usize>() >= RELAYS_MAX {
+        if !take_slot(&mut self.running(), sender) {
             return Err(ChunkRefusal::Overloaded);
         }
-        running.insert(sender, of_sender + 1);
         Ok(Slot {
             relay: Arc::clone(self),
             sender,
@@ -178,6 +180,17 @@ impl Relay {
     }
 }
 
+/// Counts one more relay of `sender` in `running`, unless a limit forbids it.
+fn take_slot(running: &mut BTreeMap<VendorId, usize>, sender: VendorId) -> bool {
+    let of_sender = running.get(&sender).copied().unwrap_or(0);
+    let limit = if of_sender == 0 { RELAYS_MAX } else { RELAYS_SHARED };
+    let is_free = of_sender < RELAYS_PER_SENDER && running.values().sum::<usize>() < limit;
+    if is_free {
+        running.insert(sender, of_sender + 1);
+    }
+    is_free
+}
+
 async fn pass_reports(reports: Answer, output: &mpsc::Sender<io::Result<Bytes>>) {
     let mut reports = reports.into_data_stream();
     while let Some(bytes) = reports.next().await {
@@ -189,4 +202,25 @@ async fn pass_reports(reports: Answer, output: &mpsc::Sender<io::Result<Bytes>>)
 
 fn link(reason: &impl ToString) -> ChunkRefusal {
     ChunkRefusal::Link(reason.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::take_slot;
+    use std::collections::BTreeMap;
+    use ullage_model::ids::VendorId;
+
+    #[test]
+    fn vendors_that_hold_all_shared_slots_leave_one_relay_to_each_of_the_others() {
+        let mut running = BTreeMap::new();
+        for vendor in 1..=40 {
+            let taken = (0..20).filter(|_| take_slot(&mut running, VendorId(vendor)));
+            let expected = match vendor {
+                1..=4 => 8,
+                5..=36 => 1,
+                _ => 0,
+            };
+            assert_eq!(taken.count(), expected, "vendor {vendor}");
+        }
+    }
 }

@@ -35,6 +35,7 @@ const HANDSHAKES_MAX: usize = 512;
 const RELAY_WINDOW_BYTES: u32 = 2 * 1024 * 1024;
 /// How long relayed chunks may continue when the gateway stops. The leader orders an interrupted copy again.
 const DRAIN: Duration = Duration::from_secs(1);
+const REVOCATION_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 const RELAY: Route = Route {
     path: routes::CHUNK_PUT,
@@ -62,6 +63,13 @@ impl PortState {
     pub(super) fn is_revoked(&self, vendor: VendorId) -> Option<bool> {
         let revoked = self.revoked.read().unwrap_or_else(PoisonError::into_inner);
         revoked.get(&vendor).copied()
+    }
+
+    /// Returns once `vendor` is revoked.
+    pub(super) async fn revocation_of(&self, vendor: VendorId) {
+        while self.is_revoked(vendor) != Some(true) {
+            tokio::time::sleep(REVOCATION_POLL_INTERVAL).await;
+        }
     }
 
     /// Records which vendors are revoked, and closes their connections.
@@ -157,5 +165,24 @@ impl VendorPort {
             adopter,
             stop,
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{PortState, REVOCATION_POLL_INTERVAL};
+    use std::collections::BTreeMap;
+    use tokio::time::timeout;
+    use ullage_model::ids::VendorId;
+
+    #[tokio::test(start_paused = true)]
+    async fn notices_the_revocation_of_a_vendor_while_waiting() {
+        let (port, vendor) = (PortState::default(), VendorId(1));
+        let wait = 3 * REVOCATION_POLL_INTERVAL;
+        *port.revoked.write().unwrap() = BTreeMap::from([(vendor, false), (VendorId(2), true)]);
+        let mut revocation = std::pin::pin!(port.revocation_of(vendor));
+        assert!(timeout(wait, &mut revocation).await.is_err());
+        port.revoked.write().unwrap().insert(vendor, true);
+        assert!(timeout(wait, revocation).await.is_ok());
     }
 }
