@@ -142,8 +142,9 @@ pub const DIRTY_LEASE_KEPT: Duration = Duration::from_secs(3);
 pub const LEASES_PER_CLASS: usize = 8;
 /// How long "no room" is answered without asking again.
 pub const NO_ROOM_KEPT: Duration = Duration::from_millis(500);
-/// How long a write waits for a provisional FAT.
-pub const ROOM_WAIT: Duration = Duration::from_secs(10);
+/// How long a write waits for a provisional FAT, and how long the request for one is retried. It is as long as a commit
+/// may take, so a stall of the metadata service that a commit survives does not fail a write that needs a new lease.
+pub const ROOM_WAIT: Duration = SUBMIT_PATIENCE.saturating_add(RESOLVE_PATIENCE);
 /// Left-over blobs and damage reports waiting to be told, each.
 pub const LEFTOVERS_MAX: usize = 65_536;
 /// Plaintext bytes fetched by one read request. The first size is for the start of a long read and for slow or
@@ -212,6 +213,10 @@ const _: () = assert!(
     PATIENCE.1.as_millis() <= PATIENCE.0.as_millis() && PATIENCE.0.as_millis() <= PATIENCE.2.as_millis()
 );
 const _: () = assert!(LEASE_RENEWED_MS > GRANT_MARGIN_MS);
+const _: () = assert!(
+    ROOM_WAIT.as_millis() > METAD_PATIENCE_ALLOCATE.as_millis(),
+    "a write does not time out before its request for a provisional FAT does"
+);
 const _: () = assert!(SLICE_AGE.as_millis() < LEASE_MS as u128 / 2);
 const _: () = assert!(SEQUENCES_UNTOLD.0 < SEQUENCES_UNTOLD.1);
 const _: () = assert!(INLINE_BYTES_MAX <= CHUNK_BYTES_MAX);

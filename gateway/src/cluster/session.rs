@@ -20,7 +20,7 @@ use crate::error::Error;
 use crate::kek::Kek;
 use crate::limits::{
     ABANDONED_RETRIES, LEFTOVERS_MAX, NO_ROOM_KEPT, OUTDATED_CHOICE_RETRIES, RESOLVE_PATIENCE, RETRY_PAUSE,
-    SUBMIT_PATIENCE,
+    ROOM_WAIT, SUBMIT_PATIENCE,
 };
 use crate::metrics::Metrics;
 use std::collections::{BTreeMap, BTreeSet};
@@ -482,7 +482,7 @@ impl Session {
     ) -> Result<ProvisionalFat, Error> {
         let least_bytes = room_bound(class.chunk_bytes, class.pieces);
         let far = self.context.paths.too_far(class);
-        let mut patience = Patience::new(&*self.context.clock, SUBMIT_PATIENCE);
+        let mut patience = Patience::new(&*self.context.clock, ROOM_WAIT);
         let mut outdated = 0;
         loop {
             let sequence = self.sequences.take(&self.wake).await;

@@ -97,6 +97,32 @@ async fn a_metadata_service_that_is_slow_is_no_full_store() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_write_waits_for_a_stalled_allocation_even_if_its_response_is_lost() {
+    let stall = Duration::from_secs(15);
+    for lost_after in [0, 100] {
+        let harness = Harness::new(Setup::default()).await;
+        let body = harness.body(CHUNK + 1);
+        harness.metad.set_faults(MetadFaults {
+            slow: stall,
+            ..MetadFaults::default()
+        });
+        let recover = async {
+            // The allocation has begun by now, so it is the only request that stalls.
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            harness.metad.set_faults(MetadFaults {
+                lost_after,
+                ..MetadFaults::default()
+            });
+            tokio::time::sleep(stall).await;
+            harness.metad.set_faults(MetadFaults::default());
+        };
+        let (stored, ()) = tokio::join!(harness.put("key", &body), recover);
+        stored.unwrap();
+        harness.settle().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn settings_that_change_under_an_upload_are_decided_under_again() {
     let harness = Harness::new(Setup::default()).await;
     let body = harness.body(CHUNK / 2);
