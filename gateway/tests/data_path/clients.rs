@@ -1,8 +1,12 @@
 //! Clients that go away, send slowly or not at all, and do not take what they asked for.
 
 use super::CHUNK;
-use super::harness::{Harness, Setup, failed, unannounced};
+use super::harness::{Harness, Setup, TestUpload, failed, unannounced};
+use bytes::Bytes;
+use std::convert::Infallible;
 use std::time::Duration;
+use ullage_gateway::data::put::Upload;
+use ullage_gateway::data::put::finalize::ObjectFinish;
 use ullage_gateway::data::put::plan::PutRequest;
 use ullage_gateway::error::Error;
 use ullage_model::command::Conditions;
@@ -72,6 +76,44 @@ async fn a_body_that_comes_too_slowly_loses_its_place_and_one_that_lies_about_it
     }
     harness.settle().await;
     assert_eq!(harness.copies_stored(), 0);
+}
+
+struct ServerSideCopy(TestUpload);
+
+impl Upload for ServerSideCopy {
+    type Finish = ObjectFinish;
+    type Refusal = Infallible;
+
+    const IS_SERVER_SIDE_COPY: bool = true;
+
+    async fn next(&mut self) -> Result<Option<Bytes>, Infallible> {
+        self.0.next().await
+    }
+
+    async fn finish(&mut self, stale: bool) -> Result<ObjectFinish, Infallible> {
+        self.0.finish(stale).await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_server_side_copy_from_a_slow_vendor_is_not_treated_as_a_slow_client() {
+    let harness = Harness::new(Setup {
+        upload_memory: CHUNK,
+        ..Setup::default()
+    })
+    .await;
+    let body = harness.body(2 * CHUNK);
+    let mut copy = ServerSideCopy(harness.upload("copy", &body, Conditions::default()));
+    copy.0.pause = Duration::from_secs(25);
+    let request = unannounced();
+    let compete_for_memory = async {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        harness.put("other", &body).await
+    };
+    let (copied, other) = tokio::join!(harness.store.put(&request, &mut copy), compete_for_memory);
+    copied.unwrap();
+    assert!(matches!(other, Err(Error::SlowDown(_))), "{other:?}");
+    assert_eq!(harness.get("copy").await.unwrap().unwrap(), body);
 }
 
 #[tokio::test(start_paused = true)]

@@ -49,6 +49,10 @@ pub trait Upload: Send {
     /// Why the caller may not want it after all (a digest that does not match, a body cut short).
     type Refusal: Send;
 
+    /// Whether the bytes are read from vendors instead of a client. The read path has its own timeouts, so the limits on
+    /// slow clients do not apply.
+    const IS_SERVER_SIDE_COPY: bool = false;
+
     /// The next plaintext bytes; `None` after the last. Cut off (dropped) calls are not resumed.
     fn next(&mut self) -> impl Future<Output = Result<Option<Bytes>, Self::Refusal>> + Send;
 
@@ -108,7 +112,7 @@ async fn read_small<U: Upload>(
 ) -> Result<Small, PutError<U::Refusal>> {
     let bytes = plan.next_chunk_bytes(plan.class.chunk_bytes, 0);
     chunker.fill(engine.pool.take(Plan::capacity(bytes), Some(plan.reservation())));
-    let mut rate = Rate::begin(bytes);
+    let mut rate = Rate::of::<U>(bytes);
     loop {
         let next = rate
             .watch((&engine.upload_memory, &plan.reservation()), upload.next())
@@ -211,7 +215,7 @@ async fn put_long<U: Upload>(
             let bytes = plan.next_chunk_bytes(plan.class.chunk_bytes, chunker.total());
             chunker.fill(engine.pool.take(Plan::capacity(bytes), memory.reservation(&plan)));
             long.filling = Some(memory);
-            long.rate = Rate::begin(bytes);
+            long.rate = Rate::of::<U>(bytes);
         }
         if let Some(chunk) = chunker.push(&mut data).map_err(Error::from)? {
             let memory = long.filling.take().unwrap_or(Memory::Own);
@@ -437,6 +441,8 @@ impl<'a> Long<'a> {
 struct Rate {
     left: Duration,
     since: Option<Instant>,
+    /// Set for a server-side copy, which may take any time.
+    is_unlimited: bool,
 }
 
 /// A budget, and what a body was admitted with.
@@ -447,6 +453,15 @@ impl Rate {
         Self {
             left: BODY_IDLE + Duration::from_secs(bytes / BODY_BYTES_PER_S_MIN),
             since: Some(Instant::now()),
+            is_unlimited: false,
+        }
+    }
+
+    /// The limit for the next `bytes` of an upload of type `U`.
+    fn of<U: Upload>(bytes: u64) -> Self {
+        Self {
+            is_unlimited: U::IS_SERVER_SIDE_COPY,
+            ..Self::begin(bytes)
         }
     }
 
@@ -466,6 +481,9 @@ impl Rate {
     /// When [`Rate::check`] is due, unless bytes come before.
     fn look(&self) -> Instant {
         let now = Instant::now();
+        if self.is_unlimited {
+            return now + BODY_IDLE;
+        }
         let pressed = self.since.unwrap_or(now) + BODY_IDLE_PRESSED;
         let look = if now < pressed {
             pressed
@@ -477,6 +495,9 @@ impl Rate {
 
     /// Whether the body loses its place: it is too late, or it sends nothing while others wait for its memory.
     fn check(&self, (memory, reservation): Held<'_>) -> Result<(), Error> {
+        if self.is_unlimited {
+            return Ok(());
+        }
         let now = Instant::now();
         if now >= self.until() {
             return Err(Error::SlowBody);

@@ -419,6 +419,8 @@ impl Upload for ObjectBytes<'_> {
     type Finish = ObjectFinish;
     type Refusal = S3Error;
 
+    const IS_SERVER_SIDE_COPY: bool = true;
+
     fn object_key(&self) -> Option<&ObjectKey> {
         self.copying.sealing.key()
     }

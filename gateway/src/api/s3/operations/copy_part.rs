@@ -338,6 +338,8 @@ impl Upload for PartBytes<'_> {
     type Finish = PartFinish;
     type Refusal = S3Error;
 
+    const IS_SERVER_SIDE_COPY: bool = true;
+
     fn object_key(&self) -> Option<&ObjectKey> {
         self.copying.sealing.key()
     }
