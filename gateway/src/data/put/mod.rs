@@ -421,10 +421,23 @@ impl<'a> Long<'a> {
         }
         let committed = u32::try_from(chunks.len()).unwrap_or(u32::MAX);
         self.abandon.building();
-        commit_slice(self.engine, plan, self.committed, chunks).await?;
+        // The chunks in flight must keep running. One that is admitted to a link and then not sent blocks that link for
+        // all uploads, and makes its vendor look stalled.
+        let mut arrivals = Vec::new();
+        let mut committing = Box::pin(commit_slice(self.engine, plan, self.committed, chunks));
+        loop {
+            tokio::select! {
+                biased;
+                result = &mut committing => {
+                    result?;
+                    break;
+                }
+                Some(arrived) = self.in_flight.next() => arrivals.push(arrived),
+            }
+        }
         self.committed += committed;
         self.oldest = (!self.stored.is_empty()).then(Instant::now);
-        Ok(())
+        arrivals.into_iter().try_for_each(|arrived| self.arrived(arrived))
     }
 
     fn content(&mut self, plaintext_bytes: u64) -> Content {

@@ -4,7 +4,7 @@ mod lines;
 
 use crate::agents::Reached;
 use crate::harness::{Harness, Setup, parts};
-use crate::metad::{classes, copies_in_fat};
+use crate::metad::{MetadFaults, classes, copies_in_fat};
 use lines::{Line, Lines, Progress};
 use std::sync::Arc;
 use std::time::Duration;
@@ -142,6 +142,23 @@ async fn a_write_outlasts_its_leases_and_grants_and_the_clients_minimum_rate() {
     assert_nobody_is_blamed(&harness);
     harness.settle().await;
     assert_eq!(harness.copies_stored(), 12);
+}
+
+#[tokio::test(start_paused = true)]
+async fn chunks_keep_flowing_during_a_slow_commit() {
+    let line = Line::mbit(8, 8, 150);
+    let harness = start(&[line; 2], 2, 2).await;
+    put(&harness, "first", 1, MIB).await;
+    let slow = Duration::from_secs(10);
+    harness.metad.set_faults(MetadFaults {
+        slow,
+        ..MetadFaults::default()
+    });
+    let took = put(&harness, "key", 1, 10 * CHUNK).await;
+    // Only the final commit adds to the time on the line.
+    let busy = Duration::from_millis(10 * stored_bytes(CHUNK) * 8 / line.kbit.0);
+    assert!(took < busy + slow + Duration::from_secs(4), "{took:?}");
+    assert_nobody_is_blamed(&harness);
 }
 
 #[tokio::test(start_paused = true)]
