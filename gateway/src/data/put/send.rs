@@ -3,8 +3,10 @@
 //! directly, under its own name: a vendor that has it already answers the same. After the write quorum, slow
 //! copies are waited for only during a grace period (`grace.rs`).
 
+mod failures;
+
 use crate::cluster::flow::Permit;
-use crate::cluster::paths::{Fault, Ranking, Transfer, Way};
+use crate::cluster::paths::{Ranking, Transfer, Way};
 use crate::cluster::rooms::Placement;
 use crate::data::chunker::SealedChunk;
 use crate::data::engine::Engine;
@@ -314,60 +316,6 @@ impl<'a> Sending<'a> {
         }
     }
 
-    /// A hop says that it, or the one behind it, has not stored its copy.
-    fn failed(&mut self, leg: usize, vendor: VendorId, from: Option<VendorId>, refusal: &ChunkRefusal) {
-        // A leg that was given up may still speak of copies that are on another one now.
-        let of_leg = |it: &Waiting| it.leg == leg && it.placement.vendor == vendor;
-        let Some(at) = self.waiting.iter().position(of_leg) else {
-            return;
-        };
-        let waiting = self.waiting.remove(at);
-        let came_wrong = matches!(
-            refusal,
-            ChunkRefusal::Damaged
-                | ChunkRefusal::Cut
-                | ChunkRefusal::Header(_)
-                | ChunkRefusal::Grant(_)
-                | ChunkRefusal::Link(_)
-        );
-        if waiting.relayed && (from.is_some() || came_wrong) {
-            self.send_again(waiting, refusal);
-        } else {
-            self.fail(waiting, from.is_none(), refusal);
-        }
-    }
-
-    /// A copy did not come from one vendor to the next as it should: whoever of them is to blame, it is sent again,
-    /// directly.
-    fn send_again(&mut self, waiting: Waiting, why: &dyn std::fmt::Display) {
-        self.tell_leg(waiting.leg, |leg| leg.lost(waiting.placement.vendor, why));
-        let metrics = &self.engine.context.metrics;
-        metrics.copies_resent.with_label_values(&["relay"]).inc();
-        self.start_leg(vec![waiting.placement]);
-    }
-
-    /// Something became of a hop. When that shows which link of a chain broke, chains do without it for a while.
-    fn tell_leg(&mut self, leg: usize, tell: impl FnOnce(&mut Leg)) {
-        let Some(leg) = self.legs.iter_mut().find(|it| it.number == leg) else {
-            return;
-        };
-        tell(leg);
-        let Some((from, to, reason)) = leg.broken_link() else {
-            return;
-        };
-        tracing::warn!(%from, %to, chunk = %self.id, reason, "a chunk did not come through between vendors");
-        let context = &self.engine.context;
-        let link = [from.0.to_string(), to.0.to_string()];
-        context
-            .metrics
-            .links_failed
-            .with_label_values(&[&link[0], &link[1]])
-            .inc();
-        for vendor in [from, to] {
-            context.paths.relay_failed(vendor, self.now());
-        }
-    }
-
     fn receipt(&mut self, vendor: VendorId, receipts: &SignedReceipts) {
         // One that comes after its vendor was given up, or for somebody else, changes nothing.
         let Some(at) = self.position(vendor) else { return };
@@ -415,112 +363,6 @@ impl<'a> Sending<'a> {
         context
             .paths
             .succeeded(vendor, now, Transfer { way, bytes, took });
-    }
-
-    fn receipt_refused(&mut self, waiting: Waiting, fault: ReceiptFault) {
-        let vendor = waiting.placement.vendor;
-        let metrics = &self.engine.context.metrics;
-        tracing::warn!(%vendor, chunk = %self.id, %fault, "a vendor's receipt does not count");
-        metrics.receipts_refused.inc();
-        self.last_fault = format!("{vendor}: {fault}");
-        if waiting.relayed && matches!(fault, ReceiptFault::Signature | ReceiptFault::Layout(_)) {
-            // A hop before it may have changed its receipt.
-            self.send_again(waiting, &fault);
-            return;
-        }
-        metrics.copies_resent.with_label_values(&["receipt"]).inc();
-        if waiting.relayed {
-            // It has signed for what it got, and a hop before it may have changed that. It holds something else under
-            // the copy's name now, so the copy goes elsewhere or gets another name.
-            self.tell_leg(waiting.leg, |leg| leg.lost(vendor, &fault));
-        } else {
-            self.engine.context.paths.failed(vendor, self.now(), Fault::Lied);
-        }
-    }
-
-    /// A leg is over. The first hop is to blame, unless it has stored; what it should have passed on is sent again.
-    fn fail_leg(&mut self, leg: usize, refusal: &ChunkRefusal) {
-        while let Some(at) = self.waiting.iter().position(|it| it.leg == leg) {
-            let waiting = self.waiting.remove(at);
-            if waiting.relayed {
-                self.send_again(waiting, refusal);
-            } else {
-                self.fail(waiting, true, refusal);
-            }
-        }
-        self.legs.retain(|it| it.number != leg);
-    }
-
-    fn fail_all_waiting(&mut self, why: &str) {
-        for waiting in std::mem::take(&mut self.waiting) {
-            self.fail(waiting, true, &ChunkRefusal::Link(why.to_owned()));
-        }
-    }
-
-    /// Legs that have stalled: the first hop that was not heard of is given up,
-    /// what should have passed it goes on directly.
-    fn fail_overdue(&mut self) {
-        let now = self.now();
-        let overdue: Vec<(usize, Duration)> = self
-            .legs
-            .iter_mut()
-            .filter_map(|leg| leg.is_overdue(now).then_some((leg.number, leg.silence_limit())))
-            .collect();
-        let silent = ChunkRefusal::Link("nothing was heard of it in time".to_owned());
-        for (leg, silence_limit) in overdue {
-            if let Some(at) = self.waiting.iter().position(|it| it.leg == leg) {
-                let waiting = self.waiting.remove(at);
-                let (vendor, waited) = (waiting.placement.vendor, now.saturating_sub(waiting.since));
-                let paths = &self.engine.context.paths;
-                // The link may have stalled before this leg began.
-                paths.outwaited(vendor, Way::Write, now, waited.max(silence_limit));
-                paths.failed(vendor, now, Fault::Silent);
-                if waiting.relayed {
-                    // Not heard of may also be: not told of.
-                    self.tell_leg(leg, |leg| leg.lost(vendor, &silent));
-                }
-                self.fail(waiting, false, &silent);
-            }
-            self.fail_leg(leg, &silent);
-        }
-    }
-
-    fn fail(&mut self, mut waiting: Waiting, blamed: bool, refusal: &ChunkRefusal) {
-        let vendor = waiting.placement.vendor;
-        if blamed {
-            self.tell_leg(waiting.leg, |leg| leg.failed(vendor));
-        }
-        let reason = reason(refusal);
-        tracing::debug!(%vendor, chunk = %self.id, %refusal, blamed, "a copy was not stored");
-        self.engine
-            .context
-            .metrics
-            .copies_resent
-            .with_label_values(&[reason])
-            .inc();
-        self.last_fault = format!("{vendor}: {refusal}");
-        if matches!(
-            refusal,
-            ChunkRefusal::Overloaded | ChunkRefusal::Full { .. } | ChunkRefusal::LeaseClosed(_)
-        ) {
-            self.refused.push(vendor);
-        }
-        match refusal {
-            ChunkRefusal::Full { .. } | ChunkRefusal::Grant(_) | ChunkRefusal::LeaseClosed(_) if blamed => {
-                waiting.placement.exhausted();
-            }
-            // Refused before a byte was taken.
-            ChunkRefusal::Overloaded | ChunkRefusal::NotReady if blamed => waiting.placement.refused(),
-            _ => {}
-        }
-        if blamed {
-            let fault = match refusal {
-                ChunkRefusal::Overloaded | ChunkRefusal::NotReady | ChunkRefusal::Full { .. } => Fault::Busy,
-                ChunkRefusal::LeaseClosed(_) => Fault::Busy,
-                _ => Fault::Failed,
-            };
-            self.engine.context.paths.failed(vendor, self.now(), fault);
-        }
     }
 
     /// Sends the copies that are neither stored nor on their way to the next best vendors, directly.
@@ -614,22 +456,6 @@ impl<'a> Sending<'a> {
 
     fn now(&self) -> Duration {
         self.engine.context.clock.monotonic()
-    }
-}
-
-fn reason(refusal: &ChunkRefusal) -> &'static str {
-    match refusal {
-        ChunkRefusal::Grant(_) => "grant",
-        ChunkRefusal::LeaseClosed(_) => "lease_closed",
-        ChunkRefusal::Header(_) => "header",
-        ChunkRefusal::Damaged => "damaged",
-        ChunkRefusal::Full { .. } => "full",
-        ChunkRefusal::Devices(_) => "devices",
-        ChunkRefusal::NotFound(_) | ChunkRefusal::CopyDamaged(_) => "copy",
-        ChunkRefusal::Overloaded => "overloaded",
-        ChunkRefusal::NotReady => "not_ready",
-        ChunkRefusal::Cut => "cut",
-        ChunkRefusal::Link(_) => "link",
     }
 }
 
