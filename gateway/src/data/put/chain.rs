@@ -32,7 +32,7 @@ enum Role {
     Direct,
 }
 
-/// Groups `placements` into routes, keeping their order: at most one chain, and a route of its own for each other copy.
+/// Groups `placements` into routes, keeping their order: at most one chain, and a separate route for each other copy.
 pub(super) async fn routes(
     context: &GatewayContext,
     view: &View,
@@ -58,7 +58,7 @@ fn may_forward(view: &View, from: VendorId, to: VendorId) -> bool {
     })
 }
 
-/// A route of its own for each copy.
+/// Returns a separate route for each copy.
 pub(super) fn direct(placements: Vec<Placement>) -> Vec<Vec<Placement>> {
     placements.into_iter().map(|placement| vec![placement]).collect()
 }
@@ -100,7 +100,7 @@ async fn role(context: &GatewayContext, view: &View, vendor: VendorId) -> Role {
     }
     let rate = |way| context.flows.rate(vendor, way);
     let role = role_by_rates(is_near(context, vendor), rate(Way::Write), rate(Way::Read));
-    // A vendor that may forward at all may forward to one like itself.
+    // The vendor has the same owner as itself, so this checks whether it may forward at all.
     let must_not_forward = !may_forward(view, vendor, vendor);
     match role {
         Role::Forwarder if must_not_forward => Role::LastHop,

@@ -217,7 +217,7 @@ struct Candidate {
     away: bool,
 }
 
-/// Vendors in the order in which they are to be tried: a random one by weight (score, room left and readiness) among
+/// Vendors in the order in which they are to be tried: a random one by weight (score, free space and readiness) among
 /// those chosen, so that equals share the load; then discarded ones that may be better than nothing.
 fn order(
     ranking: &Ranking,
@@ -307,14 +307,14 @@ fn choose(
     None
 }
 
-/// The first vendors of `order` that make all of `wanted.copies` possible under the class's rule of zones and its [`Limits`].
+/// The first vendors of `order` that can hold all of `wanted.copies` under the class's zone rule and its [`Limits`].
 fn choose_all(
     class: &ClassRow,
     view: &View,
     order: &[Candidate],
     wanted: Wanted<'_>,
 ) -> Option<Vec<(VendorId, u16)>> {
-    // One that the class does not pay for any more, since its room was locked, is passed over.
+    // Skip vendors that no longer meet the class's terms, which may have changed since the space was leased.
     let allowed = order.iter().filter_map(|candidate| {
         let row = &view.vendors.get(&candidate.vendor)?.row;
         placement::check_terms(class, row).ok()?;

@@ -2,8 +2,8 @@
 //! adds them later.
 //!
 //! The period is as long as the quorum took, so that vendors on equal lines, or on one overloaded machine, normally all
-//! finish. Only a copy that is evidently slow is abandoned: it is still queued, or still arriving. A copy about which
-//! nothing is heard runs into the silence limit instead. That identifies a frozen vendor, so the next chunks avoid it, and
+//! finish. Only a copy that is evidently slow is abandoned: it is still queued, or still arriving. A copy without
+//! progress reports runs into the silence limit instead. That identifies a frozen vendor, so the next chunks avoid it, and
 //! sends the copy to another one.
 
 use super::leg::Leg;

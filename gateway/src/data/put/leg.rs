@@ -2,7 +2,7 @@
 //!
 //! A leg first waits until flow control admits it to the link of its first vendor. After that it may take any time as
 //! long as it makes progress. It is overdue when the vendor's link as a whole is silent or below the minimum rate, or
-//! when this one transfer stands still on a link that is otherwise moving.
+//! when this one transfer makes no progress on a link that is otherwise moving.
 //!
 //! Vendors of older releases send no progress reports, and neither does any vendor in the first second. Until the first
 //! report, the only sign of life is that the connection accepts more bytes. That ends megabytes before the vendor has
@@ -69,7 +69,7 @@ struct Hop {
     receiving_at: Option<Duration>,
 }
 
-/// A leg on its way. Dropping it gives the transfer up.
+/// A queued or running transfer. Dropping it aborts the transfer.
 pub(super) struct Leg {
     pub(super) number: usize,
     context: Arc<GatewayContext>,

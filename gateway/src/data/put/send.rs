@@ -1,7 +1,7 @@
 //! Third step: a chunk goes out to its vendors, along a chain or directly, and every copy that does not get its
 //! receipt goes to the next best vendor, within bounds. A copy that was lost between two vendors is first sent again,
-//! directly, under its own name: a vendor that has it already answers the same. After the write quorum, slow
-//! copies are waited for only during a grace period (`grace.rs`).
+//! directly, under the same copy ID: a vendor that already has it returns the same receipt.
+//! After the write quorum, slow copies are waited for only during a grace period (`grace.rs`).
 
 mod failures;
 
@@ -84,7 +84,7 @@ struct Sending<'a> {
     slow: Vec<VendorId>,
     /// Set once the write quorum is stored while other copies are missing.
     grace: Option<Grace>,
-    /// Copies that the chunk is to have: fewer than the class wants while vendors are offline or slow.
+    /// The target number of copies. It is below the replication factor while vendors are offline or slow.
     copies: usize,
     /// The vendors that came into question first.
     ranking: Ranking,
@@ -178,8 +178,8 @@ impl<'a> Sending<'a> {
         Some(next.saturating_sub(now))
     }
 
-    /// Starts the grace period at the write quorum, and gives up the copies that are too slow for it. Their vendors have done
-    /// nothing wrong. What they have received is deleted when the lease closes.
+    /// Starts the grace period at the write quorum, and aborts the copies that are too slow for it. This does not count as
+    /// a failure of their vendors. The data that they have received is deleted when the lease closes.
     fn abandon_slow_copies(&mut self, began: Duration) {
         if self.waiting.is_empty() || self.done.len() < self.plan.class.least as usize {
             return;
@@ -254,7 +254,7 @@ impl<'a> Sending<'a> {
         }
     }
 
-    /// Replaces grants that have come close to their deadline while their leg was queued.
+    /// Replaces access tokens that have come close to expiry while their leg was queued.
     fn refresh_grants(&mut self, leg: usize) {
         let now = self.plan.session.now();
         for waiting in self.waiting.iter_mut().filter(|it| it.leg == leg) {

@@ -18,7 +18,7 @@ pub(super) struct Weighing<'a> {
     pub(super) stored: &'a [VendorId],
     /// Those that were sent one.
     pub(super) tried: &'a [VendorId],
-    /// Those whose copy was abandoned after the grace period.
+    /// Vendors whose copies were abandoned after the grace period.
     pub(super) slow: &'a [VendorId],
 }
 

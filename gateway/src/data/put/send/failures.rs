@@ -112,8 +112,7 @@ impl Sending<'_> {
         }
     }
 
-    /// Legs that have stalled: the first hop that was not heard of is given up,
-    /// what should have passed it goes on directly.
+    /// Aborts stalled transfers. The first hop without an outcome counts as failed, and the copies behind it are sent directly.
     pub(super) fn fail_overdue(&mut self) {
         let now = self.now();
         let overdue: Vec<(usize, Duration)> = self
