@@ -8,6 +8,7 @@ import { commandOf, verdictOf } from "../src/cluster/overview/findings";
 import { NO_RATES, withAnswer } from "../src/cluster/overview/rates";
 import { timeLeftMs } from "../src/cluster/progress";
 import type { Chunk, Finding, Status, Vendor, VendorUpkeep } from "../src/cluster/types";
+import { conditionOf } from "../src/cluster/vendor";
 import { joinCommand, type NewVendor } from "../src/cluster/vendors/joinCommand";
 
 const ROOM = { used: 10, leased: 0, reserved: 0, erasing: 0, free: 90, capacity: 100 };
@@ -17,10 +18,13 @@ const OAK: Vendor = {
   vendor: 1,
   name: "oak",
   state: "alive",
+  unreachable: false,
   plan: "stay",
   version: "",
   address: "",
   owner: "",
+  probation: null,
+  traffic: null,
   region: "",
   zone: "",
   rack: "",
@@ -28,6 +32,18 @@ const OAK: Vendor = {
   room: ROOM,
   devices: [],
 };
+
+test("a vendor's condition shows probation, traffic limits and unreachability, the most urgent first", () => {
+  const label = (changes: Partial<Vendor>) => conditionOf({ ...OAK, ...changes }).label;
+  const probation = { passed: 12, required: 100 };
+  assert.equal(label({ traffic: { state: "normal" } }), "Healthy");
+  assert.equal(label({ probation }), "On probation");
+  assert.equal(label({ probation, traffic: { state: "near_limit" } }), "Near traffic limit");
+  assert.equal(label({ probation, traffic: { state: "at_limit" } }), "At traffic limit");
+  assert.equal(label({ plan: "drain", traffic: { state: "exhausted" } }), "At traffic limit");
+  assert.equal(label({ state: "dead", traffic: { state: "exhausted" } }), "Dead");
+  assert.equal(label({ state: "dead", unreachable: true }), "Unreachable");
+});
 
 test("one unreadable chunk among 10,000 shows in the strip", () => {
   const chunks = Array.from(

@@ -166,6 +166,23 @@ test("the map stays small with answers multiplied to 300 vendors and 10,000 chun
     );
   }));
 
+test("a vendor's page shows that it is outbound-only, on probation and at its traffic limit", () =>
+  visit(cluster, "#/nowhere", async (page) => {
+    const vendor = (await vendors())[0] ?? assert.fail("there is no vendor");
+    const home: Vendor = {
+      ...vendor,
+      state: "alive",
+      address: "outbound-only",
+      probation: { passed: 12, required: 100 },
+      traffic: { state: "at_limit" },
+    };
+    await page.route(/v1\/vendors\?/, (route) => route.fulfill({ json: [home] }));
+    await go(page, `#/vendors/${home.vendor}`);
+    await page.getByText("At traffic limit", { exact: true }).waitFor();
+    await card(page, "About").getByText("outbound-only").waitFor();
+    await card(page, "About").getByText("12 of 100 audits passed").waitFor();
+  }));
+
 test("the command of an invitation, pasted into a shell, makes a vendor join", () =>
   visit(cluster, "#/vendors", async (page) => {
     const host = cluster.newHost();

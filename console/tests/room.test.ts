@@ -46,17 +46,35 @@ test("a class is saved after a forecast, and an edit keeps what it does not touc
       max_price: 0,
       max_latency_ms: 40,
       min_availability: 0.999,
+      max_copies_per_owner: null,
       settings_version: 0,
     };
     assert.deepEqual(await storedClass("GLACIER"), made);
     await see(page, "99.9% available");
     await checkLooks(page, "classes");
 
+    const row = page.getByRole("row", { name: "GLACIER" });
+    await press(page, "Edit GLACIER");
+    await fill(page, { "Most copies per owner": "1" });
+    await submit(page, "Review");
+    await submit(page, "Save");
+    const limited = { ...made, max_copies_per_owner: 1 };
+    assert.deepEqual(await storedClass("GLACIER"), limited);
+    await see(row, "at most 1 per owner");
+
     await press(page, "Edit GLACIER");
     await fill(page, { Copies: "2" });
     await submit(page, "Review");
     await see(page, "from 3 to 2 copies");
-    assert.deepEqual(await storedClass("GLACIER"), made);
+    assert.deepEqual(await storedClass("GLACIER"), limited);
+    await submit(page, "Save");
+    assert.deepEqual(await storedClass("GLACIER"), { ...limited, copies: 2 });
+    await row.locator("td[data-title=Copies]", { hasText: "2" }).waitFor();
+
+    await press(page, "Edit GLACIER");
+    await fill(page, { "Most copies per owner": "" });
+    await submit(page, "Review");
+    await see(page, "still counts the bounds that you removed");
     await submit(page, "Save");
     assert.deepEqual(await storedClass("GLACIER"), { ...made, copies: 2 });
   }));

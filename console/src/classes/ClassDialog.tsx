@@ -131,6 +131,12 @@ function RuleFields({
           step="any"
           {...number("min_availability", 0, 100)}
         />
+        <TextField
+          label="Most copies per owner"
+          hint="Vendors without an assigned owner count as one owner."
+          placeholder="Any"
+          {...number("max_copies_per_owner", 1, MOST_COPIES)}
+        />
       </div>
       <h3>How new objects are cut</h3>
       <div class="grid">

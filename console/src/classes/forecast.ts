@@ -11,7 +11,14 @@ export interface Forecast {
   warnings: string[];
 }
 
-const BOUNDS = ["device_class", "regions", "max_price", "max_latency_ms", "min_availability"] as const;
+const BOUNDS = [
+  "device_class",
+  "regions",
+  "max_price",
+  "max_latency_ms",
+  "min_availability",
+  "max_copies_per_owner",
+] as const;
 /** The admin API gives no class this name, so none lends its bounds to the question. */
 const SUPPOSED = ".supposed";
 

@@ -15,6 +15,7 @@ export interface Rule {
   max_latency_ms: number | null;
   /** 0 to 1. */
   min_availability: number | null;
+  max_copies_per_owner: number | null;
 }
 
 export interface StorageClass extends Rule {
@@ -42,6 +43,7 @@ export function draftOf(known?: StorageClass): Draft {
     max_latency_ms: String(known?.max_latency_ms ?? ""),
     min_availability:
       known?.min_availability == null ? "" : String(Number((known.min_availability * 100).toFixed(4))),
+    max_copies_per_owner: String(known?.max_copies_per_owner ?? ""),
   };
 }
 
@@ -64,6 +66,7 @@ export function ruleOf(draft: Draft): Rule {
     min_availability: draft.min_availability
       ? Number((Number(draft.min_availability) / 100).toFixed(6))
       : null,
+    max_copies_per_owner: optional(draft.max_copies_per_owner),
   };
 }
 
@@ -76,6 +79,7 @@ export function vendorsInWords(known: StorageClass): string {
     max_price && `price up to ${max_price}`,
     max_latency_ms && `within ${max_latency_ms} ms`,
     min_availability && `${min_availability}% available`,
+    known.max_copies_per_owner && `at most ${known.max_copies_per_owner} per owner`,
   ];
   return bounds.filter(Boolean).join(" · ") || "Any";
 }

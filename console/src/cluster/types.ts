@@ -59,10 +59,17 @@ export interface Vendor {
   vendor: Id;
   name: string;
   state: "alive" | "stale" | "dead" | "revoked";
+  /** It sends heartbeats, but no gateway can reach it. `state` is then "stale" or "dead". */
+  unreachable: boolean;
   plan: "stay" | "drain" | "maintenance" | "given up" | "removed";
   version: string;
+  /** "outbound-only" for a vendor that accepts no connections. */
   address: string;
   owner: string;
+  /** Counts of audits; null if the vendor is not on probation. */
+  probation: { passed: number; required: number } | null;
+  /** The use of its monthly traffic limit; null if the vendor has not reported it. */
+  traffic: { state: "normal" | "near_limit" | "at_limit" | "exhausted" } | null;
   region: string;
   zone: string;
   rack: string;

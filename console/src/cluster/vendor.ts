@@ -13,16 +13,22 @@ export interface Condition {
 }
 
 /** The one thing to know about a vendor. */
-export function conditionOf({ state, plan, room, devices, upkeep }: Vendor): Condition {
+export function conditionOf(vendor: Vendor): Condition {
+  const { state, unreachable, plan, room, devices, upkeep, traffic, probation } = vendor;
   if (state === "revoked") return { label: "Removed", tone: "neutral" };
   if (plan === "drain" && room.used + room.leased === 0) return { label: "Drained", tone: "info" };
   if (plan === "given up") return { label: "Given up", tone: "bad" };
   if (plan === "maintenance") return { label: "Maintenance", tone: state === "alive" ? "info" : "warn" };
+  if (unreachable) return { label: "Unreachable", tone: state === "dead" ? "bad" : "warn" };
   if (state === "dead") return { label: "Dead", tone: "bad" };
   if (state === "stale") return { label: "Stale", tone: "warn" };
   if (devices.some((device) => device.state !== "ready")) return { label: "Device failed", tone: "bad" };
+  if (traffic?.state === "at_limit" || traffic?.state === "exhausted")
+    return { label: "At traffic limit", tone: "warn" };
   if (plan === "drain") return { label: "Draining", tone: "info" };
   if (upkeep?.strain) return { label: STRAINS[upkeep.strain], tone: "warn" };
+  if (traffic?.state === "near_limit") return { label: "Near traffic limit", tone: "warn" };
+  if (probation) return { label: "On probation", tone: "info" };
   return { label: "Healthy", tone: "good" };
 }
 

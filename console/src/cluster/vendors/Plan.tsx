@@ -54,7 +54,7 @@ export function PlanButtons(props: Props) {
 /** What is going on with the vendor, with the button that undoes it. */
 export function PlanNotice({ isDistrusted, ...props }: Props & { isDistrusted?: boolean }) {
   const { busy, error, run } = useAction();
-  const { state, plan, upkeep } = props.vendor;
+  const { state, unreachable, plan, upkeep } = props.vendor;
   if (state === "revoked") {
     return (
       <Notice tone="neutral">
@@ -63,7 +63,9 @@ export function PlanNotice({ isDistrusted, ...props }: Props & { isDistrusted?: 
     );
   }
   const sentences = [
-    state !== "alive" && "It does not answer. Its copies can be read again as soon as its agent runs.",
+    unreachable
+      ? "It sends heartbeats, but no gateway can reach it, so its copies cannot be read."
+      : state !== "alive" && "It does not answer. Its copies can be read again as soon as its agent runs.",
     plan === "given up" && "It was silent for so long that they are made again elsewhere.",
     upkeep?.maintenance_until && `Maintenance lasts until ${formatDate(upkeep.maintenance_until)}.`,
     plan === "drain" && "It is being drained.",

@@ -86,6 +86,9 @@ function About({ vendor }: { vendor: Vendor }) {
           "Region / zone": <Place vendor={vendor} />,
           Rack: optional(vendor.rack),
           Owner: optional(vendor.owner),
+          Probation: vendor.probation
+            ? `${formatCount(vendor.probation.passed)} of ${formatCount(vendor.probation.required)} audits passed`
+            : undefined,
           Price: vendor.price ? `${PRICE.format(vendor.price / 1e6)} per GiB and month` : "None",
           Release: optional(vendor.version),
         }}
