@@ -1,7 +1,9 @@
 //! Findings about the state of vendors and their devices. They come from the FAT, so a leader change does not affect them.
+//! The exception is a stale or dead vendor that sends heartbeats, which only the current leader knows.
 
 use super::Inputs;
 use super::text::duration;
+use std::time::Duration;
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::fat::lost_after::{self, LostAfter, Timeouts};
 use ullage_model::fat::rows::{StandingRow, VendorPlan, VendorRow, VendorState};
@@ -29,10 +31,22 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         } else if plan.given_up || super::reachability::verdict(inputs, row).is_none() {
             let timeouts = inputs.metad.config().vendor_timeouts();
             let own = lost_after::get(inputs.rows, (row, &plan), timeouts, now)?;
-            findings.push(offline(row, &plan, (own, timeouts), now));
+            let seen = inputs.leadership.soft.last_heartbeat(row.vendor);
+            let silence = seen.map(|seen| seen.silence(inputs.metad.clock().now()));
+            let stale = Duration::from_millis(inputs.metad.config().stale_ms);
+            let finding = offline(row, &plan, (own, timeouts), now);
+            if !(finding.is(Code::VendorOffline) && is_reconnecting(row, silence, stale)) {
+                findings.push(finding);
+            }
         }
     }
     Ok(())
+}
+
+/// Whether a stale or dead vendor is outbound-only and sends heartbeats. It may keep that state until it has connected to a
+/// gateway, and is reported as unreachable if that takes too long. `silence` is `None` before its first heartbeat to this leader.
+fn is_reconnecting(row: &VendorRow, silence: Option<Duration>, stale: Duration) -> bool {
+    row.characteristics.is_outbound_only() && silence.is_some_and(|silence| silence < stale)
 }
 
 fn about(row: &VendorRow, code: Code, predicate: &str, next_step: String) -> Finding {
@@ -131,5 +145,40 @@ fn devices(row: &VendorRow, findings: &mut Vec<Finding>) {
             "Check the disk, its mount and the agent's log. To replace the device, configure an empty directory at \
              another path and send the agent SIGHUP.",
         ));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ClusterTime, Duration, VendorRow, VendorState, is_reconnecting};
+    use ullage_model::ids::VendorId;
+    use ullage_model::wire::agent::Characteristics;
+    use ullage_model::wire::chunk::PublicKey;
+    use ullage_model::wire::outbound::OUTBOUND_ONLY_ADDRESS;
+
+    #[test]
+    fn an_outbound_only_vendor_is_reconnecting_only_while_it_sends_heartbeats() {
+        let stale = Duration::from_secs(3);
+        for (address, silence, expected) in [
+            (OUTBOUND_ONLY_ADDRESS, Some(Duration::from_secs(1)), true),
+            (OUTBOUND_ONLY_ADDRESS, Some(stale), false),
+            (OUTBOUND_ONLY_ADDRESS, None, false),
+            ("a:1", Some(Duration::from_secs(1)), false),
+        ] {
+            let row = VendorRow {
+                vendor: VendorId(1),
+                name: "v1".to_owned(),
+                public_key: PublicKey([0; 32]),
+                characteristics: Characteristics {
+                    address: address.to_owned(),
+                    ..Characteristics::default()
+                },
+                devices: Vec::new(),
+                state: VendorState::Stale,
+                registered: ClusterTime(0),
+            };
+            let found = is_reconnecting(&row, silence, stale);
+            assert_eq!(found, expected, "{address} {silence:?}");
+        }
     }
 }
