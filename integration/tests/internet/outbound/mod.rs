@@ -1,4 +1,4 @@
-//! Outbound-only vendors on loopback: data, repair through a gateway, restarts, the vendor port's checks, and findings.
+//! Outbound-only vendors on loopback: data, repair through a gateway, restarts, a leader change, the vendor port's checks, and findings.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -66,7 +66,7 @@ async fn wait_for_connections(cluster: &Cluster, vendors: u8) -> anyhow::Result<
 async fn outbound_only_vendors_store_serve_and_repair() -> anyhow::Result<()> {
     let seed = seed::announce("outbound_only_vendors_store_serve_and_repair");
     let mut cluster = Cluster::start(Plan {
-        metads: 1,
+        metads: 3,
         agents: vec![outbound_agent(); 3],
         ..Plan::default()
     })
@@ -133,7 +133,30 @@ async fn outbound_only_vendors_store_serve_and_repair() -> anyhow::Result<()> {
         );
         Ok(())
     })
-    .await
+    .await?;
+    vendors_keep_serving_after_the_leader_is_killed(&mut cluster, seed, content).await
+}
+
+/// Two vendors are left, so each write needs both. `stored` is the content of the existing object.
+async fn vendors_keep_serving_after_the_leader_is_killed(
+    cluster: &mut Cluster,
+    seed: u64,
+    stored: Content,
+) -> anyhow::Result<()> {
+    let leader = cluster.wait_for_leader(0).await?;
+    cluster.metads[leader].kill()?;
+    for (gateway, key) in ["through-first", "through-second"].into_iter().enumerate() {
+        let s3 = cluster.s3(gateway);
+        let content = Content::new(seed, key, 300_000);
+        settle::until(settle::deadline(), async || {
+            s3.put(BUCKET, key, Body::Content(content)).await?;
+            s3.check(BUCKET, key, content).await?;
+            s3.check(BUCKET, "object", stored).await
+        })
+        .await?;
+    }
+    cluster.wait_for_vendors(2).await?;
+    wait_for_connections(cluster, 2).await
 }
 
 async fn only_current_vendors_may_use_the_port(

@@ -1,5 +1,6 @@
 //! The machine of a disk's owner, on which `ullage vendor` runs.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -12,6 +13,8 @@ use ullage_integration::settle;
 
 /// The exit status of an agent whose vendor is no longer a member.
 const REMOVED: i32 = 77;
+/// The state of a listening socket in `/proc/net/tcp`.
+const TCP_LISTEN: &str = "0A";
 
 pub struct Machine {
     pub host: Host,
@@ -63,6 +66,24 @@ impl Machine {
     pub async fn join(&mut self, token: &str, flags: &[&str]) -> anyhow::Result<String> {
         let command = self.command(&[&["join", token, &self.disk], flags].concat())?;
         self.start_with(command).await
+    }
+
+    /// The addresses of the agent's listening TCP sockets, in the hexadecimal form of `/proc/net/tcp`.
+    pub fn listening_addresses(&self) -> anyhow::Result<BTreeSet<String>> {
+        let process = PathBuf::from(format!("/proc/{}", self.agent.pid()?));
+        let open: BTreeSet<PathBuf> = std::fs::read_dir(process.join("fd"))?
+            .filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok())
+            .collect();
+        let mut tables = std::fs::read_to_string(process.join("net/tcp"))?;
+        // This table is missing if IPv6 is disabled.
+        tables.push_str(&std::fs::read_to_string(process.join("net/tcp6")).unwrap_or_default());
+        let own = tables.lines().filter_map(|line| {
+            let fields: Vec<&str> = line.split_whitespace().collect();
+            let (address, state, inode) = (*fields.get(1)?, *fields.get(3)?, *fields.get(9)?);
+            let socket = PathBuf::from(format!("socket:[{inode}]"));
+            (state == TCP_LISTEN && open.contains(&socket)).then(|| address.to_owned())
+        });
+        Ok(own.collect())
     }
 
     pub fn start_leaving(&mut self) -> anyhow::Result<Daemon> {

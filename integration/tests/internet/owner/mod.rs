@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use ullage_integration::clients::skip;
 use ullage_integration::cluster::{AgentPlan, Cluster, Placement, Plan};
 use ullage_integration::content::Content;
-use ullage_integration::daemon::binary;
+use ullage_integration::daemon::{binary, ready_deadline};
 use ullage_integration::http1::Body;
 use ullage_integration::settle;
 
@@ -367,9 +367,40 @@ async fn an_owner_behind_nat_needs_no_settings() -> anyhow::Result<()> {
     forwarded.agent.stop().await
 }
 
+/// Joins with `--outbound-only`, although the gateway could reach the machine, and stores the objects there.
+async fn join_outbound_only(cluster: &Cluster) -> anyhow::Result<Machine> {
+    let mut machine = Machine::new(cluster.agents[0].host.clone())?;
+    let listen = machine.host.at(9340).to_string();
+    let token = cluster.admin(0).invite_vendor()?;
+    let printed = machine
+        .join(&token, &["--outbound-only", "--listen", &listen])
+        .await?;
+    ensure!(
+        printed.contains("outbound-only, because --outbound-only is set"),
+        "{printed}"
+    );
+    let status = store(cluster, &machine).await?;
+    ensure!(status["connectivity"]["outbound_only"] == true, "{status:#}");
+    settle::until(ready_deadline(), async || {
+        let addresses = machine.listening_addresses()?;
+        ensure!(
+            addresses.len() == 1,
+            "expected only the metrics port: {addresses:?}"
+        );
+        Ok(())
+    })
+    .await?;
+    Ok(machine)
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn a_revoked_vendor_agent_stops_with_its_own_exit_status() -> anyhow::Result<()> {
-    let mut cluster = Cluster::start(plan()).await?;
+async fn a_revoked_agent_stops_and_an_outbound_only_owner_serves_its_data() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(Plan {
+        vendor_port: true,
+        ..plan()
+    })
+    .await?;
+    let mut machine = join_outbound_only(&cluster).await?;
     cluster.admin(0).run(&["vendor", "revoke", "vendor-1"])?;
     let agent = &mut cluster.agents[0];
     for is_running in [true, false] {
@@ -384,5 +415,6 @@ async fn a_revoked_vendor_agent_stops_with_its_own_exit_status() -> anyhow::Resu
             "{status}:\n{log}"
         );
     }
-    Ok(())
+    read(&cluster).await?;
+    machine.agent.kill()
 }
