@@ -35,7 +35,9 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
             let silence = seen.map(|seen| seen.silence(inputs.metad.clock().now()));
             let stale = Duration::from_millis(inputs.metad.config().stale_ms);
             let finding = offline(row, &plan, (own, timeouts), now);
-            if !(finding.is(Code::VendorOffline) && is_reconnecting(row, silence, stale)) {
+            if finding.is(Code::VendorOffline) && silence.is_some_and(|silence| silence < stale) {
+                findings.push(reconnecting(row));
+            } else {
                 findings.push(finding);
             }
         }
@@ -43,10 +45,14 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
     Ok(())
 }
 
-/// Whether a stale or dead vendor is outbound-only and sends heartbeats. It may keep that state until it has connected to a
-/// gateway, and is reported as unreachable if that takes too long. `silence` is `None` before its first heartbeat to this leader.
-fn is_reconnecting(row: &VendorRow, silence: Option<Duration>, stale: Duration) -> bool {
-    row.characteristics.is_outbound_only() && silence.is_some_and(|silence| silence < stale)
+/// A stale or dead vendor that sends heartbeats keeps its state until a gateway has reached it.
+fn reconnecting(row: &VendorRow) -> Finding {
+    about(
+        row,
+        Code::VendorOffline,
+        "is reconnecting: it sends heartbeats again, but is not in service yet",
+        "Wait a minute. If no gateway can reach it, it will be reported as unreachable.".to_owned(),
+    )
 }
 
 fn about(row: &VendorRow, code: Code, predicate: &str, next_step: String) -> Finding {
@@ -145,40 +151,5 @@ fn devices(row: &VendorRow, findings: &mut Vec<Finding>) {
             "Check the disk, its mount and the agent's log. To replace the device, configure an empty directory at \
              another path and send the agent SIGHUP.",
         ));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{ClusterTime, Duration, VendorRow, VendorState, is_reconnecting};
-    use ullage_model::ids::VendorId;
-    use ullage_model::wire::agent::Characteristics;
-    use ullage_model::wire::chunk::PublicKey;
-    use ullage_model::wire::outbound::OUTBOUND_ONLY_ADDRESS;
-
-    #[test]
-    fn an_outbound_only_vendor_is_reconnecting_only_while_it_sends_heartbeats() {
-        let stale = Duration::from_secs(3);
-        for (address, silence, expected) in [
-            (OUTBOUND_ONLY_ADDRESS, Some(Duration::from_secs(1)), true),
-            (OUTBOUND_ONLY_ADDRESS, Some(stale), false),
-            (OUTBOUND_ONLY_ADDRESS, None, false),
-            ("a:1", Some(Duration::from_secs(1)), false),
-        ] {
-            let row = VendorRow {
-                vendor: VendorId(1),
-                name: "v1".to_owned(),
-                public_key: PublicKey([0; 32]),
-                characteristics: Characteristics {
-                    address: address.to_owned(),
-                    ..Characteristics::default()
-                },
-                devices: Vec::new(),
-                state: VendorState::Stale,
-                registered: ClusterTime(0),
-            };
-            let found = is_reconnecting(&row, silence, stale);
-            assert_eq!(found, expected, "{address} {silence:?}");
-        }
     }
 }
