@@ -322,5 +322,12 @@ async fn findings_name_the_reason_why_a_vendor_is_not_connected() -> anyhow::Res
         log.contains(Code::VendorUnreachable.name()),
         "the vendor's log lacks the finding"
     );
-    Ok(())
+
+    cluster.agents[vendor].kill()?;
+    wait_for_finding(&cluster, Some((Code::VendorOffline, "sends no heartbeats"))).await?;
+    for gateway in &mut cluster.gateways {
+        restart_with_port(gateway, closed_port).await?;
+    }
+    cluster.agents[vendor].restart().await?;
+    wait_for_finding(&cluster, Some((Code::VendorOffline, "is reconnecting"))).await
 }
