@@ -5,7 +5,7 @@
 //! only until its receive buffer is full, which takes milliseconds on a fast network.
 
 use crate::drain_rate::DrainRate;
-use crate::link::{Link, WIDE_BYTES};
+use crate::link::Link;
 use crate::server::FRAME_BYTES;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -18,6 +18,10 @@ use tokio::time::Instant;
 
 /// The size of a data frame on a slow connection. The receiver sees nothing of a frame until it is complete.
 const SLOW_FRAME_BYTES: usize = 16 * 1024;
+/// A connection that carries this much per round trip is approaching the kernel's default limit of 4 MiB per socket.
+const WIDE_BYTES: u64 = 1024 * 1024;
+/// How long a connection counts as wide after it last carried that much.
+const WIDE_TTL: Duration = Duration::from_secs(60);
 
 /// What was observed on one connection.
 #[derive(Debug)]
@@ -27,6 +31,8 @@ pub(crate) struct Activity {
     /// The last sign of life, in microseconds after `opened`.
     alive_micros: AtomicU64,
     is_fast: AtomicBool,
+    /// Until when the connection counts as wide, in microseconds after `opened`.
+    wide_until_micros: AtomicU64,
 }
 
 impl Activity {
@@ -36,6 +42,7 @@ impl Activity {
             opened: Instant::now(),
             alive_micros: AtomicU64::new(0),
             is_fast: AtomicBool::new(false),
+            wide_until_micros: AtomicU64::new(0),
         })
     }
 
@@ -45,8 +52,23 @@ impl Activity {
     }
 
     fn touch(&self) {
-        let micros = u64::try_from(self.opened.elapsed().as_micros()).unwrap_or(u64::MAX);
-        self.alive_micros.store(micros.max(1), Relaxed);
+        self.alive_micros
+            .store(micros(self.opened.elapsed()).max(1), Relaxed);
+    }
+
+    /// Records that the connection carried [`WIDE_BYTES`] in `elapsed`.
+    fn record_burst(&self, elapsed: Duration) {
+        if self.link.is_within_round_trip(elapsed) {
+            let until = micros(self.opened.elapsed() + WIDE_TTL);
+            self.wide_until_micros.store(until, Relaxed);
+        }
+    }
+
+    /// Whether the bandwidth-delay product is so large that it takes several sockets to fill the link. This is not a property
+    /// of the [`Link`], because a home line is much faster in one direction than in the other.
+    pub(crate) fn is_wide(&self) -> bool {
+        let until = self.wide_until_micros.load(Relaxed);
+        until > 0 && micros(self.opened.elapsed()) < until
     }
 
     /// Whether the peer has shown any sign of life.
@@ -100,6 +122,10 @@ impl Activity {
     }
 }
 
+fn micros(duration: Duration) -> u64 {
+    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
+}
+
 /// A connection that keeps its [`Activity`] up to date.
 #[derive(Debug)]
 pub(crate) struct Observed<S> {
@@ -126,7 +152,7 @@ impl<S> Observed<S> {
         self.counted += bytes as u64;
         if self.counted >= WIDE_BYTES {
             let now = Instant::now();
-            self.activity.link.record_burst(now - self.counted_since);
+            self.activity.record_burst(now - self.counted_since);
             (self.counted, self.counted_since) = (0, now);
         }
     }

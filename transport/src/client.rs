@@ -121,7 +121,8 @@ pub struct ClientLimits {
     pub keep_alive: Duration,
     /// Longest answer of a unary call, in bytes.
     pub answer_bytes: usize,
-    /// Most connections per target, unless the link needs more to be filled. The second is made when the first is busy.
+    /// Most connections per target, unless the link needs more to be filled. The second is made when the first is busy,
+    /// or, if the target is distant, when it is full.
     pub connections_per_target: usize,
     /// Most streams of a connection at a time; more calls wait. At most `ServerLimits::streams`.
     pub streams_per_connection: u32,

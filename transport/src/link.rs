@@ -8,7 +8,6 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// The most that a slow link adds to a timeout.
 pub const ALLOWANCE_MAX: Duration = Duration::from_secs(20);
@@ -28,10 +27,6 @@ const RECOVERY_ROUND_TRIPS: u32 = 4;
 const BYTES_PER_ROUND_TRIP_MIN: usize = 8 * 1024;
 /// From this round trip on, the configured stream window limits a stream to less than half of 1 Gbit/s.
 const LONG_ROUND_TRIP: Duration = Duration::from_millis(40);
-/// A connection that carries this much per round trip is approaching the kernel's default limit of 4 MiB per socket.
-pub(crate) const WIDE_BYTES: u64 = 1024 * 1024;
-/// How long a link counts as wide after a connection last carried that much.
-const WIDE_TTL: Duration = Duration::from_secs(60);
 
 /// What is known about the network path to one peer. All connections to the peer share it.
 #[derive(Debug, Default)]
@@ -45,7 +40,6 @@ struct State {
     pings: u32,
     /// The last attempt to connect timed out before the peer responded at all.
     connect_timed_out: bool,
-    wide_at: Option<Instant>,
 }
 
 impl State {
@@ -91,12 +85,10 @@ impl Link {
         self.lock().connect_timed_out = timed_out;
     }
 
-    /// Records that one connection carried [`WIDE_BYTES`] in `elapsed`.
-    pub(crate) fn record_burst(&self, elapsed: Duration) {
-        let mut state = self.lock();
-        if state.is_distant() && state.lowest.is_some_and(|lowest| elapsed <= lowest) {
-            state.wide_at = Some(Instant::now());
-        }
+    /// Whether the peer is distant and `elapsed` is at most one round trip to it.
+    pub(crate) fn is_within_round_trip(&self, elapsed: Duration) -> bool {
+        let state = self.lock();
+        state.is_distant() && state.lowest.is_some_and(|lowest| elapsed <= lowest)
     }
 
     /// Whether the peer is beyond the local network.
@@ -109,11 +101,6 @@ impl Link {
     pub(crate) fn needs_more_pings(&self) -> bool {
         let state = self.lock();
         state.is_distant() && state.pings < CONCLUSIVE_PINGS
-    }
-
-    /// Whether the bandwidth-delay product is so large that it takes several sockets to fill the link.
-    pub(crate) fn is_wide(&self) -> bool {
-        self.lock().wide_at.is_some_and(|at| at.elapsed() < WIDE_TTL)
     }
 
     /// What is added to a timeout for a short message.
@@ -160,7 +147,7 @@ impl Link {
 
 #[cfg(test)]
 mod tests {
-    use super::{ALLOWANCE_MAX, CONCLUSIVE_PINGS, Duration, Link, WIDE_TTL};
+    use super::{ALLOWANCE_MAX, CONCLUSIVE_PINGS, Duration, Link};
 
     const fn ms(millis: u64) -> Duration {
         Duration::from_millis(millis)
@@ -221,15 +208,10 @@ mod tests {
         assert_eq!(link.handshake_timeout(ms(2000), ms(1050)), ms(10_000));
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn only_a_distant_link_that_carries_much_per_round_trip_is_wide() {
-        let (local, distant) = (link(ms(1)), link(ms(100)));
-        local.record_burst(Duration::ZERO);
-        distant.record_burst(ms(800));
-        assert!(!local.is_wide() && !distant.is_wide());
-        distant.record_burst(ms(40));
-        assert!(distant.is_wide());
-        tokio::time::advance(WIDE_TTL).await;
-        assert!(!distant.is_wide());
+    #[test]
+    fn a_burst_must_fit_into_one_round_trip_of_a_distant_link() {
+        assert!(!link(ms(1)).is_within_round_trip(Duration::ZERO));
+        assert!(!link(ms(100)).is_within_round_trip(ms(800)));
+        assert!(link(ms(100)).is_within_round_trip(ms(40)));
     }
 }

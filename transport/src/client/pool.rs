@@ -270,11 +270,14 @@ impl Pool {
         let found = least
             .filter(|_| streams.is_some_and(|streams| streams < self.limits.streams_per_connection))
             .map(|connection| Hold::on(connection, self));
-        let wanted = if streams > Some(0) && least.is_some_and(|least| least.activity.link.is_wide()) {
+        let wanted = if streams > Some(0) && line.open.iter().any(|open| open.activity.is_wide()) {
             // All at once, because each takes three round trips.
             WIDE_CONNECTIONS.saturating_sub(line.open.len())
         } else {
-            let is_busy = streams.is_none_or(|streams| streams >= BUSY_STREAMS);
+            // Connections that compete for a slow line get unequal shares, and the slowest then delays its transfers.
+            let is_shared = |least: &Arc<Connection>| found.is_some() && least.activity.link.is_distant();
+            let is_busy =
+                streams.is_none_or(|streams| streams >= BUSY_STREAMS) && !least.is_some_and(is_shared);
             usize::from(is_busy && line.open.len() < self.limits.connections_per_target.max(1))
         };
         if wanted > 0 && line.connecting.is_none() {

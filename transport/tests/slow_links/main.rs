@@ -233,3 +233,25 @@ async fn a_wide_link_gets_enough_connections_to_be_filled() {
     println!("{share:.2} of the link");
     assert!(share >= 0.7, "{share:.2} of the link");
 }
+
+#[tokio::test(start_paused = true)]
+async fn concurrent_transfers_share_one_connection_on_a_slow_line() {
+    let setup = Setup::new(SLOW);
+    let downloads = stream::repeat_with(|| setup.download()).take(12);
+    assert_eq!(downloads.buffered(6).count().await, 12);
+    assert_eq!(setup.line.connects.load(SeqCst), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wide_lane_does_not_add_connections_to_another_lane() {
+    let setup = Setup::new(WIDE);
+    let downloads = stream::repeat_with(|| setup.download()).take(32);
+    downloads.buffered(8).count().await;
+    sleep(Duration::from_secs(1)).await;
+    setup.call(1, "hello").await.unwrap();
+    futures::future::try_join_all((0..8).map(|_| setup.call(1, "hello")))
+        .await
+        .unwrap();
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(setup.line.connects.load(SeqCst), 8 + 1);
+}
