@@ -50,8 +50,12 @@ impl Agent {
             let waits = until.min(Instant::now() + UNANSWERED + 2 * self.metad.allowance());
             if timeout_at(waits, self.leaving.answered.notified()).await.is_err() {
                 let over = Instant::now() >= until;
-                let reason = if over { "no longer" } else { "no leader answers" };
-                tracing::warn!(reason, "ending without the leader's word");
+                let reason = if over {
+                    "shutdown timeout expired"
+                } else {
+                    "no leader responds"
+                };
+                tracing::warn!(reason, "stopping without the leader's approval");
                 return;
             }
             let Some(Some(Leave::NotYet(reason))) = lock(&self.leaving.answer).take() else {
@@ -60,12 +64,12 @@ impl Agent {
             if Instant::now() >= until {
                 tracing::warn!(
                     reason,
-                    "ending although the leader says not yet: the patience is over"
+                    "shutdown timeout expired; stopping without the leader's approval"
                 );
                 return;
             }
             if said.as_ref() != Some(&reason) {
-                tracing::warn!(reason, "told to end, and not yet: others are needed first");
+                tracing::warn!(reason, "shutting down: waiting for the leader's approval");
                 said = Some(reason);
             }
         }

@@ -48,7 +48,7 @@ pub(crate) fn check_devices(devices: &[DeviceConfig]) -> Result<(), AgentError> 
             return bad(
                 "device.capacity",
                 format!(
-                    "{} is less than the least, {} bytes",
+                    "{} bytes is below the minimum of {} bytes. Give a larger size with a unit, such as 500GB",
                     device.capacity,
                     3 * SEGMENT_BYTES
                 ),

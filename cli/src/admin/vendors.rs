@@ -291,7 +291,7 @@ pub(super) fn shown(vendors: &Value, all: bool) -> Value {
             row["state"] = json!("unreachable");
         }
         if !row["leaving"].is_null() {
-            row["plan"] = json!("leaving");
+            row["plan"] = json!("stopping");
         }
         if let Some(requested) = row["requested_price"].as_u64() {
             row["price"] = json!(format!("{} (requests {requested})", row["price"]));
@@ -376,7 +376,7 @@ mod tests {
         let vendors = json!([vendor(1, "a", "revoked", 0, 0), leaving]);
         let table = shown(&vendors, false);
         assert_eq!(table.as_array().map(Vec::len), Some(1));
-        assert_eq!(table[0]["plan"], "leaving");
+        assert_eq!(table[0]["plan"], "stopping");
         assert_eq!(shown(&vendors, true).as_array().map(Vec::len), Some(2));
     }
 }

@@ -234,7 +234,7 @@ async fn vendors_told_to_end_at_once_go_one_after_the_other() -> anyhow::Result<
     settle::until(ready_deadline(), async || {
         let shown = admin.run(&["vendor", "list"])?;
         let row = shown.lines().find(|line| line.contains(name.as_str()));
-        ensure!(row.is_some_and(|row| row.contains("leaving")), "{shown}");
+        ensure!(row.is_some_and(|row| row.contains("stopping")), "{shown}");
         let shown = admin.run(&["status"])?;
         let row = shown.lines().find(|line| line.starts_with("leaving"));
         ensure!(row.is_some_and(|row| row.contains(name.as_str())), "{shown}");
@@ -248,7 +248,7 @@ async fn vendors_told_to_end_at_once_go_one_after_the_other() -> anyhow::Result<
     ensure!(status.success(), "{status}");
     let log = cluster.agents[second].daemon.log_tail();
     ensure!(
-        log.contains("is away") && !log.contains("patience is over"),
+        log.contains("is away") && !log.contains("without the leader's approval"),
         "{log}"
     );
     check(&cluster.s3(0), &stored)

@@ -130,6 +130,7 @@ async fn an_owner_joins_resumes_and_leaves() -> anyhow::Result<()> {
     );
     let printed = machine.join(&token, &[]).await?;
     ensure!(printed.contains(&format!("reachable at {listen}")), "{printed}");
+    ensure!(printed.contains("the token is not used"), "{printed}");
     let is_remembered = |status: &Value| {
         status["name"] == name
             && status["traffic"]["monthly_limit_bytes"] == 1_000_000_000_000_u64
@@ -198,8 +199,15 @@ fn fail_to_join(cluster: &Cluster, machine: &Machine, listen: &str) -> anyhow::R
         2,
         "cannot use",
     )?;
-    join(&token[..token.len() - 2], &scratch, &[], 2, "not a join token")?;
-    join(&token, &scratch, &["--capacity", "1KB"], 2, "capacity")?;
+    join(
+        &token[..token.len() - 2],
+        &scratch,
+        &[],
+        2,
+        "incomplete or invalid",
+    )?;
+    join(&token, &scratch, &["--capacity", "500"], 2, "with a unit")?;
+    join(&token, &scratch, &["--price", "0.005"], 2, "write 5000")?;
     join(
         &token,
         &scratch,
