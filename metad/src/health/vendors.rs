@@ -45,12 +45,12 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
     Ok(())
 }
 
-/// A stale or dead vendor that sends heartbeats keeps its state until a gateway has reached it.
+/// Under a new leader, a stale or dead vendor that sends heartbeats keeps its state until a gateway has reached it.
 fn reconnecting(row: &VendorRow) -> Finding {
     about(
         row,
         Code::VendorOffline,
-        "is reconnecting: it sends heartbeats again, but is not in service yet",
+        "is reconnecting: it sends heartbeats, but is not in service yet",
         "Wait a minute. If no gateway can reach it, it will be reported as unreachable.".to_owned(),
     )
 }

@@ -307,6 +307,11 @@ async fn findings_name_the_reason_why_a_vendor_is_not_connected() -> anyhow::Res
     let closed = cluster.gateways[1].host.at(closed_port).to_string();
     wait_for_finding(&cluster, Some((Code::VendorUnreachable, &closed))).await?;
 
+    // A new leader needs 10 s for its own verdict, and must not claim meanwhile that the vendor sends no heartbeats.
+    cluster.metads[0].kill()?;
+    cluster.metads[0].restart().await?;
+    wait_for_finding(&cluster, Some((Code::VendorOffline, "is reconnecting"))).await?;
+
     restart_with_port(&mut cluster.gateways[1], VENDOR_PORT).await?;
     wait_for_finding(
         &cluster,
@@ -322,12 +327,5 @@ async fn findings_name_the_reason_why_a_vendor_is_not_connected() -> anyhow::Res
         log.contains(Code::VendorUnreachable.name()),
         "the vendor's log lacks the finding"
     );
-
-    cluster.agents[vendor].kill()?;
-    wait_for_finding(&cluster, Some((Code::VendorOffline, "sends no heartbeats"))).await?;
-    for gateway in &mut cluster.gateways {
-        restart_with_port(gateway, closed_port).await?;
-    }
-    cluster.agents[vendor].restart().await?;
-    wait_for_finding(&cluster, Some((Code::VendorOffline, "is reconnecting"))).await
+    Ok(())
 }
