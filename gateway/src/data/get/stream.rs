@@ -21,9 +21,10 @@ use crate::limits::{
 };
 use crate::memory::Reservation;
 use bytes::Bytes;
-use futures::{Stream, stream};
-use std::sync::Arc;
+use futures::{FutureExt as _, Stream, stream};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::Poll;
 use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument as _;
@@ -35,6 +36,8 @@ use ullage_model::wire::metad::{ByteRange, LocatedSpan, SpanPlace};
 
 /// Times one read goes on under another session.
 const SESSIONS_PER_READ: u32 = 3;
+/// How long only its client drives a segment. It is well below the second after which a link counts as stalled.
+const INLINE_TIME: Duration = Duration::from_millis(200);
 
 impl Object {
     /// The plaintext bytes from `first` on, `bytes` of them, cut to the object. They need not be those named when
@@ -433,15 +436,33 @@ impl ObjectStream {
     }
 }
 
-/// Runs a segment as a task. The window is polled only while the client asks for bytes, and a segment that stood
-/// still in between would occupy its vendor's link and make it look stalled to all other reads.
+/// Moves a segment to a task of its own if it is not complete after [`INLINE_TIME`]. The window is polled only while the
+/// client asks for bytes, and a segment that made no progress in between would occupy its vendor's link and make it look
+/// stalled to all other reads. Starting the task at once would decrypt bytes so early that they leave the processor's
+/// cache before they are sent, which costs a tenth of the throughput on a fast network.
 fn in_background(fetching: Fetching) -> Fetching {
-    let task = AbortOnDropHandle::new(tokio::spawn(fetching.in_current_span()));
-    Box::pin(async move {
-        match task.await {
-            Ok(fetched) => fetched,
-            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-            Err(_) => Err(Error::Cut("the gateway is shutting down")),
+    let inline = Arc::new(Mutex::new(Some(fetching)));
+    let handover = Arc::downgrade(&inline);
+    let continuing = async move {
+        tokio::time::sleep(INLINE_TIME).await;
+        let fetching = handover
+            .upgrade()?
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .take()?;
+        Some(fetching.await)
+    };
+    let mut task = AbortOnDropHandle::new(tokio::spawn(continuing.in_current_span()));
+    Box::pin(std::future::poll_fn(move |cx| {
+        let mut inline = inline.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(Poll::Ready(fetched)) = inline.as_mut().map(|fetching| fetching.poll_unpin(cx)) {
+            *inline = None;
+            return Poll::Ready(fetched);
         }
-    })
+        task.poll_unpin(cx).map(|joined| match joined {
+            Ok(Some(fetched)) => fetched,
+            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+            Ok(None) | Err(_) => Err(Error::Cut("the gateway is shutting down")),
+        })
+    }))
 }
