@@ -30,6 +30,8 @@ pub(crate) struct Activity {
     opened: Instant,
     /// The last sign of life, in microseconds after `opened`.
     alive_micros: AtomicU64,
+    /// The same without progress of writes: when bytes last arrived.
+    received_micros: AtomicU64,
     is_fast: AtomicBool,
     /// Until when the connection counts as wide, in microseconds after `opened`.
     wide_until_micros: AtomicU64,
@@ -41,6 +43,7 @@ impl Activity {
             link,
             opened: Instant::now(),
             alive_micros: AtomicU64::new(0),
+            received_micros: AtomicU64::new(0),
             is_fast: AtomicBool::new(false),
             wide_until_micros: AtomicU64::new(0),
         })
@@ -54,6 +57,12 @@ impl Activity {
     fn touch(&self) {
         self.alive_micros
             .store(micros(self.opened.elapsed()).max(1), Relaxed);
+    }
+
+    fn record_received(&self) {
+        self.touch();
+        self.received_micros
+            .store(self.alive_micros.load(Relaxed), Relaxed);
     }
 
     /// Records that the connection carried [`WIDE_BYTES`] in `elapsed`.
@@ -98,7 +107,10 @@ impl Activity {
     pub(crate) async fn unanswered(&self, keep_alive: Duration) {
         let pinged = Instant::now();
         loop {
-            let deadline = pinged.max(self.last_seen() + keep_alive) + keep_alive + self.link.allowance();
+            // Progress of a write counts for half as long as received bytes, because a frozen peer's kernel causes it too.
+            let received = self.opened + Duration::from_micros(self.received_micros.load(Relaxed));
+            let waiting_since = pinged.max(received + keep_alive).max(self.last_seen());
+            let deadline = waiting_since + keep_alive + self.link.allowance();
             if deadline <= Instant::now() {
                 return;
             }
@@ -181,7 +193,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Observed<S> {
     ) -> Poll<io::Result<()>> {
         let before = into.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(cx, into))?;
-        self.activity.touch();
+        self.activity.record_received();
         self.count(into.filled().len() - before);
         Poll::Ready(Ok(()))
     }
@@ -212,5 +224,37 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Observed<S> {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Activity, Arc, Duration, Instant, Link, WIDE_TTL};
+
+    const KEEP_ALIVE: Duration = Duration::from_secs(2);
+
+    #[tokio::test(start_paused = true)]
+    async fn progress_of_a_write_postpones_the_verdict_less_than_received_bytes() {
+        let activity = Activity::new(Arc::default());
+        tokio::time::advance(10 * KEEP_ALIVE).await;
+        let started = Instant::now();
+        activity.touch();
+        activity.unanswered(KEEP_ALIVE).await;
+        assert_eq!(started.elapsed().as_secs(), 2);
+        activity.record_received();
+        activity.unanswered(KEEP_ALIVE).await;
+        assert_eq!(started.elapsed().as_secs(), 2 + 4);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_is_wide_for_a_while_after_a_burst() {
+        let link = Link::default();
+        link.record_handshake(Duration::from_millis(100));
+        let activity = Activity::new(Arc::new(link));
+        assert!(!activity.is_wide());
+        activity.record_burst(Duration::from_millis(40));
+        assert!(activity.is_wide());
+        tokio::time::advance(WIDE_TTL).await;
+        assert!(!activity.is_wide());
     }
 }

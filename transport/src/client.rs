@@ -117,7 +117,7 @@ pub struct ClientLimits {
     /// A connection idle for so long is closed.
     pub idle: Duration,
     /// The interval of pings on a connection with calls under way. The connection is dead when a ping has been
-    /// unanswered for this long, and the peer has shown no sign of life for twice as long.
+    /// unanswered for this long, no write has made progress for as long, and nothing has arrived for twice as long.
     pub keep_alive: Duration,
     /// Longest answer of a unary call, in bytes.
     pub answer_bytes: usize,
