@@ -300,6 +300,15 @@ async fn findings_name_the_reason_why_a_vendor_is_not_connected() -> anyhow::Res
     .await?;
     let table = cluster.admin(0).run(&["vendor", "list"])?;
     ensure!(table.contains("unreachable"), "{table}");
+    settle::until(settle::deadline(), async || {
+        let log = cluster.agents[vendor].daemon.log()?;
+        ensure!(
+            log.contains(Code::VendorUnreachable.name()),
+            "the vendor's log lacks the finding"
+        );
+        Ok(())
+    })
+    .await?;
 
     // Nothing listens at this port of the gateway's own address.
     let closed_port = VENDOR_PORT + 1;
@@ -321,11 +330,5 @@ async fn findings_name_the_reason_why_a_vendor_is_not_connected() -> anyhow::Res
 
     restart_with_port(&mut cluster.gateways[0], VENDOR_PORT).await?;
     wait_for_finding(&cluster, None).await?;
-    cluster.wait_for_vendors(1).await?;
-    let log = cluster.agents[vendor].daemon.log()?;
-    ensure!(
-        log.contains(Code::VendorUnreachable.name()),
-        "the vendor's log lacks the finding"
-    );
-    Ok(())
+    cluster.wait_for_vendors(1).await
 }
