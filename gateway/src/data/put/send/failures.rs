@@ -12,7 +12,7 @@ use ullage_model::ids::VendorId;
 use ullage_model::wire::chunk::ChunkRefusal;
 
 impl Sending<'_> {
-    /// A hop says that it, or the one behind it, has not stored its copy.
+    /// Handles a hop's report that it, or the next hop, did not store its copy.
     pub(super) fn failed(
         &mut self,
         leg: usize,
@@ -20,7 +20,7 @@ impl Sending<'_> {
         from: Option<VendorId>,
         refusal: &ChunkRefusal,
     ) {
-        // A leg that was given up may still speak of copies that are on another one now.
+        // An aborted transfer may still report on copies that have since moved to another transfer.
         let of_leg = |it: &Waiting| it.leg == leg && it.placement.vendor == vendor;
         let Some(at) = self.waiting.iter().position(of_leg) else {
             return;
@@ -41,8 +41,7 @@ impl Sending<'_> {
         }
     }
 
-    /// A copy did not come from one vendor to the next as it should: whoever of them is to blame, it is sent again,
-    /// directly.
+    /// Sends a copy again, directly, after it was lost or damaged between two vendors.
     fn send_again(&mut self, waiting: Waiting, why: &dyn std::fmt::Display) {
         self.tell_leg(waiting.leg, |leg| leg.lost(waiting.placement.vendor, why));
         let metrics = &self.engine.context.metrics;
@@ -50,7 +49,7 @@ impl Sending<'_> {
         self.start_leg(vec![waiting.placement]);
     }
 
-    /// Something became of a hop. When that shows which link of a chain broke, chains do without it for a while.
+    /// Records the outcome of a hop. If that identifies a broken link, chains avoid both of its vendors for a while.
     pub(super) fn tell_leg(&mut self, leg: usize, tell: impl FnOnce(&mut Leg)) {
         let Some(leg) = self.legs.iter_mut().find(|it| it.number == leg) else {
             return;
@@ -85,15 +84,15 @@ impl Sending<'_> {
         }
         metrics.copies_resent.with_label_values(&["receipt"]).inc();
         if waiting.relayed {
-            // It has signed for what it got, and a hop before it may have changed that. It holds something else under
-            // the copy's name now, so the copy goes elsewhere or gets another name.
+            // The vendor signed for what it received, which an earlier hop may have changed. It now stores other data
+            // under this copy ID, so the copy needs another vendor or another ID.
             self.tell_leg(waiting.leg, |leg| leg.lost(vendor, &fault));
         } else {
             self.engine.context.paths.failed(vendor, self.now(), Fault::Lied);
         }
     }
 
-    /// A leg is over. The first hop is to blame, unless it has stored; what it should have passed on is sent again.
+    /// Ends a failed transfer. The first hop is at fault unless it stored its copy; the other copies are sent again.
     pub(super) fn fail_leg(&mut self, leg: usize, refusal: &ChunkRefusal) {
         while let Some(at) = self.waiting.iter().position(|it| it.leg == leg) {
             let waiting = self.waiting.remove(at);
@@ -130,7 +129,7 @@ impl Sending<'_> {
                 paths.outwaited(vendor, Way::Write, now, waited.max(silence_limit));
                 paths.failed(vendor, now, Fault::Silent);
                 if waiting.relayed {
-                    // Not heard of may also be: not told of.
+                    // The vendor may have responded, and an earlier hop may have dropped its report.
                     self.tell_leg(leg, |leg| leg.lost(vendor, &silent));
                 }
                 self.fail(waiting, false, &silent);
