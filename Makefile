@@ -86,7 +86,7 @@ test-upgrade: build-needs ## A cluster of the release before goes over to today'
 	$(CARGO) build $(FLAGS) --bins
 	released=$$($(SCRIPTS)/released-binary.sh $(RELEASED)) && ULLAGE_RELEASED_BIN=$$released target/release/upgrade-test
 
-test-install: build-needs ## The `cargo install --git` of docs/operations.md, from this clone's last commit (not in CI).
+test-install: build-needs ## The `cargo install --git` of docs/operating/operations.md, from this clone's last commit (not in CI).
 	$(SCRIPTS)/test-install.sh
 	@# cargo install has moved target/release/ullage away.
 	$(CARGO) build $(FLAGS) --bin ullage
@@ -141,6 +141,6 @@ deny:
 advisories: ## Known vulnerabilities of dependencies; fetches the advisory database.
 	tool=$$($(SCRIPTS)/deny-tool.sh $(LINT_TOOLS)) && $$tool check advisories
 
-bench: build-needs ## Build the benchmark, target/release/bench (docs/testing.md says how to use it).
+bench: build-needs ## Build the benchmark, target/release/bench (docs/internals/testing.md says how to use it).
 	$(CARGO) build $(FLAGS) --bin ullage --bin bench
 	target/release/bench --help

@@ -1,4 +1,4 @@
-// Generated from the admin-api crate. Do not edit: see docs/admin-api.md.
+// Generated from the admin-api crate. Do not edit: see docs/reference/admin-api.md.
 
 /** A numeric ID. The console parses it as a string if a number cannot hold it exactly. */
 export type Id = number | string;
@@ -475,7 +475,7 @@ export interface FatObject {
 export interface Finding {
   /** What is wrong, as a sentence without a final period. */
   cause: string;
-  /** The stable identifier of this kind of finding, as listed in docs/health.md. */
+  /** The stable identifier of this kind of finding, as listed in docs/operating/health.md. */
   code: string;
   /** What the operator should do, with commands in backticks. */
   next_step: string;
@@ -515,7 +515,7 @@ export interface HistoryEntry {
   at: string;
   /** The chunk's ID, as `LEASE.COUNTER`. */
   chunk: string;
-  /** What happened, such as `copied`, `damaged` or `erased`. See docs/history.md. */
+  /** What happened, such as `copied`, `damaged` or `erased`. See docs/using-s3/history.md. */
   event: string;
   /** The name of the vendor whose copy was affected or read, or empty. */
   from: string;

@@ -2,7 +2,7 @@
 # docs/runbooks. Labels `cluster` and `namespace` tell stores apart where scrapes set them.
 # critical wakes somebody, warning is for working hours, info is good to know.
 #
-# The metadata leader evaluates health and exports `ullage_health_finding` (docs/health.md). That metric does not name machines,
+# The metadata leader evaluates health and exports `ullage_health_finding` (docs/operating/health.md). That metric does not name machines,
 # and a leader of an earlier release does not export it. So a rule of the form `SERIES or on (cluster, namespace) FINDING` prefers
 # the series that has the labels or the count, and otherwise fires on the finding.
 groups:

@@ -13,7 +13,7 @@ import { type FollowedObject, useReloadOnChange } from "./useObject";
 const ROWS_SHOWN = 10;
 /** While the user slides over the chunks, none of them is asked about. */
 const SETTLE_MS = 250;
-/** The events of docs/history.md; a vendor's name follows. */
+/** The events of docs/using-s3/history.md; a vendor's name follows. */
 const EVENTS: Record<string, string> = {
   copied: "Copied from",
   dropped: "No longer needed at",

@@ -51,7 +51,7 @@ assert BUCKET in [bucket.name for bucket in client.list_buckets()]
 body = os.urandom(100_000)
 try:
     client.put_object(BUCKET, KEY, io.BytesIO(body), len(body), metadata={"grower": "Müller"})
-    raise AssertionError("it takes umlauts by now: say so in docs/clients.md")
+    raise AssertionError("it takes umlauts by now: say so in docs/using-s3/clients.md")
 except ValueError:
     pass
 grower = Header("Müller", "utf-8").encode()
