@@ -86,7 +86,7 @@ test-upgrade: build-needs ## A cluster of the release before goes over to today'
 	$(CARGO) build $(FLAGS) --bins
 	released=$$($(SCRIPTS)/released-binary.sh $(RELEASED)) && ULLAGE_RELEASED_BIN=$$released target/release/upgrade-test
 
-test-install: build-needs ## The `cargo install --git` of docs/operating/operations.md, from this clone's last commit (not in CI).
+test-install: build-needs ## The `cargo install --git` of docs/getting-started/install.md, from this clone's last commit (not in CI).
 	$(SCRIPTS)/test-install.sh
 	@# cargo install has moved target/release/ullage away.
 	$(CARGO) build $(FLAGS) --bin ullage
