@@ -37,7 +37,7 @@ export JEMALLOC_SYS_WITH_LG_PAGE := 16
 endif
 
 .NOTPARALLEL:
-.PHONY: help run build build-needs test test-tools test-build test-build-cluster test-build-unit test-unit test-cluster test-simulator test-console test-upgrade test-install test-compatibility test-kubernetes lint fmt scripts alerts chart console console-tools console-check clippy deny advisories bench dist package image
+.PHONY: help run build build-needs test test-tools test-build test-build-cluster test-build-unit test-unit test-cluster test-simulator test-console test-upgrade test-install test-compatibility test-kubernetes lint fmt docs scripts alerts chart console console-tools console-check clippy deny advisories bench dist package image
 
 help: ## This list.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "%-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -110,10 +110,14 @@ image: package ## A container image, ullage:latest and ullage:VERSION (QUICK=1 a
 	version=$$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml) \
 		&& $(DOCKER) build --file packaging/Dockerfile --tag ullage --tag "ullage:$$version" target/package
 
-lint: fmt scripts chart console-check clippy deny ## Format, shell scripts, the Helm chart, the console, clippy, licences and sources of dependencies.
+lint: fmt docs scripts chart console-check clippy deny ## Format, shell scripts, the Helm chart, the console, clippy, licences and sources of dependencies.
 
 fmt:
 	$(CARGO) fmt --all --check
+
+docs: ## Check links and wording.
+	python3 -B -m unittest discover --quiet --start-directory integration/docs
+	python3 -B integration/docs/check.py
 
 scripts: alerts
 	@$(SCRIPTS)/check-scripts.sh
